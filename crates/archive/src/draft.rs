@@ -1,5 +1,7 @@
-//! Compacted segments that are being written, by compaction or because they come from another replica. Together they replace
-//! the beginning of a partition's archive, and until then nobody reads them.
+//! Writes compacted files, for a compaction pass or from another replica's records.
+//!
+//! Readers must never see half of a pass. So the new files form a *draft*, which nobody reads until it replaces the
+//! beginning of the partition's archive as a whole.
 //!
 //! Each file has a number of its own, so it needs no temporary name. What it replaces stays on the disk until a checkpoint
 //! without it is durable.
@@ -12,13 +14,13 @@ use journal::{DiskError, DiskOpKind, FileId};
 use stream::BatchHeader;
 use wire::Entry;
 
-use crate::segment::{Builder, RECORD_HEAD_BYTES};
-use crate::{Archive, Output, Purpose, ReplicaSegments, Segment};
+use crate::archive_file::{Builder, RECORD_HEAD_BYTES};
+use crate::{Archive, ArchiveFile, Output, Purpose, ReplicaFiles};
 
-/// Timestamps are the producers' to choose: they cause no more files than these.
+/// Producers choose the timestamps, so this limits the number of files that cuts by time can cause.
 const CUTS_BY_TIME_MAX: usize = 64;
 
-/// Where one segment of a draft ends and the next begins. Retention deletes whole segments.
+/// Where one archive file of a draft ends and the next begins. Retention deletes whole archive files.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Cuts {
     pub bytes: u64,
@@ -32,7 +34,7 @@ pub(crate) struct Draft {
     base_offset: i64,
     cuts: Cuts,
     cuts_by_time: usize,
-    complete: Vec<Segment>,
+    complete: Vec<ArchiveFile>,
     open: Option<Builder>,
     /// They are carried out one after the other.
     waiting: VecDeque<(FileId, DiskOpKind)>,
@@ -40,8 +42,8 @@ pub(crate) struct Draft {
 }
 
 impl Draft {
-    /// How many of the entries belong into the open segment.
-    fn fitting(&mut self, open: &Segment, entries: &[Entry]) -> usize {
+    /// How many of the entries belong into the open archive file.
+    fn fitting(&mut self, open: &ArchiveFile, entries: &[Entry]) -> usize {
         let (mut bytes, mut since) = (open.bytes, (open.batch_bytes > 0).then_some(open.first_timestamp));
         let time = self.cuts.time.filter(|_| self.cuts_by_time < CUTS_BY_TIME_MAX);
         for (count, entry) in entries.iter().enumerate() {
@@ -57,18 +59,18 @@ impl Draft {
         entries.len()
     }
 
-    fn begin_segment(&mut self, group: GroupId, number: u64) -> Builder {
+    fn begin_file(&mut self, group: GroupId, number: u64) -> Builder {
         // The first one stands for all entries before it as well.
         let begins = self.complete.last().map_or((1, self.base_offset), |last| (last.last + 1, last.next_offset));
         let builder = Builder::compacted(group, self.replica, begins, number);
-        let file = builder.segment.file(group, self.replica);
+        let file = builder.archive_file.file(group, self.replica);
         self.waiting.push_back((file, DiskOpKind::Create { file, len: 0 }));
         builder
     }
 }
 
 impl Archive {
-    /// Begins the compacted segments of a group, with no records below `base_offset`. An earlier draft of it is given up.
+    /// Begins the compacted files of a group, with no records below `base_offset`. An earlier draft of it is given up.
     pub fn begin_draft(&mut self, group: GroupId, replica: ReplicaId, base_offset: i64, cuts: Cuts) {
         self.abandon_draft(group);
         let (complete, waiting) = (Vec::new(), VecDeque::new());
@@ -83,15 +85,15 @@ impl Archive {
         while !entries.is_empty() || last && draft.open.is_some() {
             let mut builder = draft.open.take().unwrap_or_else(|| {
                 self.last_number += 1;
-                draft.begin_segment(group, self.last_number)
+                draft.begin_file(group, self.last_number)
             });
-            let (piece, rest) = entries.split_at(draft.fitting(&builder.segment, entries));
+            let (piece, rest) = entries.split_at(draft.fitting(&builder.archive_file, entries));
             let ends = last || !rest.is_empty();
             let (offset, data) = builder.add(piece, ends);
-            let (file, sync) = (builder.segment.file(group, draft.replica), !planted(Plant::CompactedNotSynced));
+            let (file, sync) = (builder.archive_file.file(group, draft.replica), !planted(Plant::CompactedNotSynced));
             draft.waiting.push_back((file, DiskOpKind::Write { file, offset, data, sync }));
             match ends {
-                true => draft.complete.push(builder.segment),
+                true => draft.complete.push(builder.archive_file),
                 false => draft.open = Some(builder),
             }
             entries = rest;
@@ -131,47 +133,47 @@ impl Archive {
         self.drafts.get(&group).map(|draft| draft.under_way.is_none())
     }
 
-    /// The complete segments of a draft.
+    /// The complete archive files of a draft.
     #[must_use]
-    pub fn draft(&self, group: GroupId) -> &[Segment] {
+    pub fn draft(&self, group: GroupId) -> &[ArchiveFile] {
         self.drafts.get(&group).map_or(&[], |draft| &draft.complete)
     }
 
     /// Removes what there is of a draft.
     pub fn abandon_draft(&mut self, group: GroupId) {
         let Some(draft) = self.drafts.remove(&group) else { return };
-        let segments = draft.complete.iter().chain(draft.open.as_ref().map(|builder| &builder.segment));
-        self.doomed.extend(segments.map(|segment| (segment.file(group, draft.replica), false)));
+        let files = draft.complete.iter().chain(draft.open.as_ref().map(|builder| &builder.archive_file));
+        self.doomed.extend(files.map(|archive_file| (archive_file.file(group, draft.replica), false)));
         self.advance();
     }
 
-    /// A durable draft takes the place of the segments up to entry `through`. Their files stay until
+    /// A durable draft takes the place of the archive files up to entry `through`. Their files stay until
     /// [`Archive::remove_replaced`].
     pub fn adopt_draft(&mut self, group: GroupId, through: u64) {
         let Some(Draft { replica, complete, open, under_way, .. }) = self.drafts.remove(&group) else { return };
-        assert!(open.is_none() && under_way.is_none(), "only a complete, durable draft replaces segments");
-        let stored = self.replicas.entry(group).or_insert(ReplicaSegments { replica, segments: Vec::new() });
-        let count = stored.segments.partition_point(|segment| segment.last <= through);
-        let replaced = stored.segments.splice(..count, complete).map(|segment| segment.file(group, replica));
+        assert!(open.is_none() && under_way.is_none(), "only a complete, durable draft replaces files");
+        let stored = self.replicas.entry(group).or_insert(ReplicaFiles { replica, files: Vec::new() });
+        let count = stored.files.partition_point(|archive_file| archive_file.last <= through);
+        let replaced = stored.files.splice(..count, complete).map(|archive_file| archive_file.file(group, replica));
         self.replaced.entry(group).or_default().extend(replaced);
         if planted(Plant::ReplacedSegmentsRemovedEarly) {
             self.remove_replaced(group);
         }
     }
 
-    /// Whether the last checkpoint of a group names segments that a draft has replaced.
+    /// Whether the last checkpoint of a group names archive files that a draft has replaced.
     #[must_use]
     pub fn has_replaced(&self, group: GroupId) -> bool {
         self.replaced.contains_key(&group)
     }
 
-    /// No checkpoint names them any more.
+    /// Removes the files that drafts have replaced. No checkpoint may name them any more.
     pub fn remove_replaced(&mut self, group: GroupId) {
         self.doomed.extend(self.replaced.remove(&group).into_iter().flatten().map(|file| (file, false)));
         self.advance();
     }
 
-    /// Whether a group has files other than its segments: of a draft, replaced, or about to be removed.
+    /// Whether a group has files other than its archive files: of a draft, replaced, or about to be removed.
     #[must_use]
     pub fn has_other_files(&self, group: GroupId) -> bool {
         let doomed = crate::files_of(&self.doomed, group).next().is_some();

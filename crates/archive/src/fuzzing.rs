@@ -1,12 +1,12 @@
-//! The parser of segments, for the crate `fuzz`.
+//! Damaged bytes must not crash the parser of archive files. This module opens that parser to the crate `fuzz`.
 
 use base::{GroupId, ReplicaId};
 use bytes::Bytes;
 use wire::{Entry, EntryKind};
 
-use crate::segment::{Builder, HEAD_BYTES, Parsed, RECORD_HEAD_BYTES, crc, parse, parse_index, parse_state, seed};
+use crate::archive_file::{Builder, HEAD_BYTES, Parsed, RECORD_HEAD_BYTES, crc, parse, parse_index, parse_state, seed};
 
-/// The records of a small segment, and of an indexed one.
+/// The records of a small archive file, and of an indexed one.
 #[must_use]
 pub fn examples() -> Vec<Vec<u8>> {
     let kinds = [EntryKind::Noop, EntryKind::Membership, EntryKind::Command, EntryKind::Batch];
@@ -21,7 +21,7 @@ pub fn examples() -> Vec<Vec<u8>> {
         .into()
 }
 
-/// Whether these are a segment's records once their checksums are corrected, which lets mutations reach the rest.
+/// Whether these are an archive file's records once their checksums are corrected, which lets mutations reach the rest.
 ///
 /// # Panics
 /// If they are accepted with wrong checksums.

@@ -1,28 +1,28 @@
-//! The archive of a node: the older entries of its partitions, in files of their own, so that the log that all groups share
-//! can be used again.
+//! Stores the older entries of each partition in files of their own. All groups of a core share one WAL, which can be
+//! reused only when those entries have left it.
 //!
-//! A [`Segment`] holds some committed entries of one partition, one after the other, and never changes. Which segments a
-//! partition has stands in its checkpoint, not here: a file that no checkpoint names is left over from an attempt, and is
-//! removed at the next start. Entries leave the log only once a checkpoint that names their segment is durable.
+//! An [`ArchiveFile`] holds consecutive committed entries of one partition, and never changes. The partition's
+//! checkpoint lists its files. A file that no checkpoint names is left over from an attempt, and is removed at the next
+//! start. Entries leave the WAL only once a checkpoint that names their file is durable.
 //!
-//! An *indexed* segment holds only an index and a state. Its entries stay where the log wrote them, in *kept* segments of the
-//! log, which several partitions may share.
+//! An *indexed* file holds only an index and a state. Its entries stay where they were written, in *pinned* WAL
+//! segments, which several partitions may share.
 //!
 //! Like the journal, it does no I/O: calls put work in, [`Archive::poll`] gives [`Output`]s, among them disk operations. Their
 //! numbers begin at [`FIRST_OP`], so that both can share the disk's threads and one channel of completions.
 //!
-//! One segment is written at a time, in pieces, each of which is synced: the log's own writes come in between. Besides, each
-//! partition may have a draft of compacted segments under way ([`Archive::begin_draft`]).
+//! One archive file is written at a time, in pieces, each of which is synced: the WAL's own writes come in between.
+//! Besides, each partition may have a draft of compacted files under way ([`Archive::begin_draft`]).
 
+mod archive_file;
 mod bookmark;
 mod draft;
 #[doc(hidden)]
 pub mod fuzzing;
-mod kept;
 mod mend;
 mod outline;
+mod pinned;
 mod read;
-mod segment;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -32,6 +32,8 @@ use bytes::Bytes;
 use journal::{DiskDone, DiskError, DiskOp, DiskOpKind, Extent, FileId, OpId};
 use wire::Entry;
 
+pub use archive_file::{ArchiveFile, FORMAT, Share};
+use archive_file::{Builder, parse_state, seed};
 pub use bookmark::Bookmark;
 pub use draft::Cuts;
 use draft::Draft;
@@ -39,8 +41,6 @@ pub use mend::Flaw;
 pub use outline::Outline;
 use read::{Damage, Reading, Reads};
 pub use read::{LostRecords, Range};
-use segment::{Builder, parse_state, seed};
-pub use segment::{FORMAT, Segment, Share};
 
 /// Operations of the journal have lower numbers.
 pub const FIRST_OP: u64 = 1 << 63;
@@ -50,20 +50,20 @@ pub const FIRST_OP: u64 = 1 << 63;
 pub enum Output {
     /// Carry this out and hand its completion to [`Archive::complete`].
     Disk(DiskOp),
-    /// What there is of the segment is written: the next piece may come.
+    /// The archive file is written so far, and can take the next piece.
     Written,
-    /// The segment is complete and durable.
-    Stored(Segment),
-    /// The disk is full: the segment under way was given up.
+    /// The archive file is complete and durable.
+    Stored(ArchiveFile),
+    /// The disk is full: the archive file under way was given up.
     NoRoom,
     /// The draft of a group is durable, or was given up: see [`Archive::draft_is_durable`].
     Drafted(GroupId),
-    /// Answer to [`Archive::read`]: consecutive entries of one segment, at least one.
+    /// Answer to [`Archive::read`]: consecutive entries of one archive file, at least one.
     /// Unless they are `verified`, a batch among them may be damaged.
     Read { token: u64, entries: Vec<Entry>, verified: bool },
-    /// A kept segment goes back to the log: see [`journal::Journal::free_kept`].
+    /// A pinned WAL segment goes back to the WAL: see [`journal::Journal::free_pinned`].
     Unused(u64),
-    /// A kept segment cannot be trimmed.
+    /// A pinned WAL segment cannot be trimmed.
     IndexDamaged { group: GroupId, first: u64, reason: String },
     /// Answer to [`Archive::mend_entry`] and [`Archive::mend_index`].
     Mended { token: u64, group: GroupId, result: Result<(), String> },
@@ -71,11 +71,11 @@ pub enum Output {
     RenewalWanted,
     /// Answer to [`Archive::read_state`].
     State { token: u64, state: Bytes },
-    /// The same, of entries that are deleted.
+    /// A read has asked for entries that are deleted.
     Deleted { token: u64, low: u64 },
     /// All files of a group are gone.
     Removed(GroupId),
-    /// A read gave nothing: the segment is damaged, or the disk failed.
+    /// A read gave nothing: the archive file is damaged, or the disk failed.
     Unreadable { token: u64, group: GroupId, reason: String, lost: Option<LostRecords>, flaw: Option<Flaw> },
     /// The disk failed.
     Failed(String),
@@ -83,12 +83,12 @@ pub enum Output {
 
 #[derive(Debug)]
 pub(crate) enum Purpose {
-    /// A step of the segment that is being written.
+    /// A step of the archive file that is being written.
     Write,
     /// A step of a draft.
     Draft(GroupId, FileId),
     Remove(FileId),
-    /// A step of trimming a kept segment.
+    /// A step of trimming a pinned WAL segment.
     Trim,
     Mend(Box<mend::Mending>, mend::Step),
     Bookmark,
@@ -117,33 +117,33 @@ struct Writing {
     replica: ReplicaId,
     builder: Builder,
     step: Step,
-    /// Given up: its file is removed when the disk is done with it.
+    /// The file was abandoned, and is removed when the disk is done with it.
     abandoned: bool,
 }
 
 impl Writing {
     fn temporary(&self) -> FileId {
-        FileId::ArchiveTemporary { group: self.group, replica: self.replica, first: self.builder.segment.first }
+        FileId::ArchiveTemporary { group: self.group, replica: self.replica, first: self.builder.archive_file.first }
     }
 }
 
-/// The segments of one replica.
+/// The archive files of one replica.
 #[derive(Debug)]
-struct ReplicaSegments {
+struct ReplicaFiles {
     replica: ReplicaId,
-    segments: Vec<Segment>,
+    files: Vec<ArchiveFile>,
 }
 
 /// The archive of one node, without I/O.
 #[derive(Debug, Default)]
 pub struct Archive {
-    replicas: BTreeMap<GroupId, ReplicaSegments>,
-    /// Files that were there at the start, until somebody says which of them count.
+    replicas: BTreeMap<GroupId, ReplicaFiles>,
+    /// The files that were there at the start, and that no replica has adopted yet.
     found: BTreeMap<FileId, u64>,
     writing: Option<Writing>,
-    kept: kept::Kept,
+    pinned: pinned::PinnedSegments,
     drafts: BTreeMap<GroupId, Draft>,
-    /// The highest number that a compacted segment has.
+    /// The highest number that a compacted file has.
     last_number: u64,
     /// Files that drafts have replaced, and that a checkpoint still names.
     replaced: BTreeMap<GroupId, Vec<FileId>>,
@@ -173,7 +173,7 @@ fn group_of(file: FileId) -> Option<GroupId> {
     }
 }
 
-/// Those of one group, without a look at the others.
+/// The files of one group, found without visiting the others.
 fn files_of<T>(files: &BTreeMap<FileId, T>, group: GroupId) -> impl Iterator<Item = FileId> {
     let replica = ReplicaId(0);
     let kinds = move |group| {
@@ -205,7 +205,7 @@ impl Archive {
                     self.found.insert(file, bytes);
                 }
                 FileId::Bookmark(_) => self.load_bookmark(),
-                FileId::Kept(_) => drop(self.found.insert(file, bytes)),
+                FileId::Pinned(_) => drop(self.found.insert(file, bytes)),
                 FileId::Archive { .. } | FileId::ArchiveTemporary { .. } | FileId::Compacted { .. } => {
                     self.doomed.insert(file, false);
                 }
@@ -215,67 +215,67 @@ impl Archive {
         self.advance();
     }
 
-    /// A replica has these segments, in order, as its checkpoint says. Its other files are removed.
+    /// A replica has these archive files, in order, as its checkpoint says. Its other files are removed.
     /// Returns what is wrong with those that are missing or cut short: reading them fails.
-    pub fn adopt(&mut self, group: GroupId, replica: ReplicaId, segments: Vec<Segment>) -> Vec<(String, LostRecords)> {
+    pub fn adopt(&mut self, group: GroupId, replica: ReplicaId, files: Vec<ArchiveFile>) -> Vec<(String, LostRecords)> {
         let mut damaged = Vec::new();
-        for segment in &segments {
-            let name = segment.file(group, replica);
-            let own = (name, self.found.remove(&name), segment.bytes);
-            let kept = segment.shares().iter().map(|share| {
-                let file = FileId::Kept(share.segment);
+        for archive_file in &files {
+            let name = archive_file.file(group, replica);
+            let own = (name, self.found.remove(&name), archive_file.bytes);
+            let pinned = archive_file.shares().iter().map(|share| {
+                let file = FileId::Pinned(share.segment);
                 (file, self.found.get(&file).copied(), share.end)
             });
-            let reason = [own].into_iter().chain(kept).find_map(|(file, found, needed)| match found {
+            let reason = [own].into_iter().chain(pinned).find_map(|(file, found, needed)| match found {
                 Some(bytes) if bytes >= needed => None,
                 Some(bytes) => Some(format!("{} has {bytes} bytes instead of {needed}", file.name())),
                 None => Some(format!("{} is missing", file.name())),
             });
-            damaged.extend(reason.map(|reason| (reason, LostRecords::all_of(segment))));
-            self.kept.claim(group, replica, segment);
+            damaged.extend(reason.map(|reason| (reason, LostRecords::all_of(archive_file))));
+            self.pinned.claim(group, replica, archive_file);
         }
         self.doom_found(group);
-        self.replicas.insert(group, ReplicaSegments { replica, segments });
+        self.replicas.insert(group, ReplicaFiles { replica, files });
         self.advance();
         damaged
     }
 
     /// Nobody needs the files of a group that were found at the start and not adopted.
     fn doom_found(&mut self, group: GroupId) {
-        self.kept.unloaded.remove(&group);
+        self.pinned.unloaded.remove(&group);
         for file in files_of(&self.found, group).collect::<Vec<_>>() {
             self.found.remove(&file);
             self.doomed.insert(file, false);
         }
     }
 
-    /// The segments of a group.
+    /// The archive files of a group.
     #[must_use]
-    pub fn segments(&self, group: GroupId) -> &[Segment] {
-        self.replicas.get(&group).map_or(&[], |stored| &stored.segments)
+    pub fn files(&self, group: GroupId) -> &[ArchiveFile] {
+        self.replicas.get(&group).map_or(&[], |stored| &stored.files)
     }
 
-    /// Bytes of all segments.
+    /// Bytes of all archive files.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.replicas.values().flat_map(|stored| &stored.segments).map(Segment::stored_bytes).sum()
+        self.replicas.values().flat_map(|stored| &stored.files).map(ArchiveFile::stored_bytes).sum()
     }
 
-    /// Begins a segment whose first entry is `first`. Before it, the partition's next record has `offset`, and the partition
-    /// is as `state` says. Wait for [`Output::Written`].
+    /// Begins an archive file whose first entry is `first`. Before it, the partition's next record has `offset`, and
+    /// the partition is as `state` says. Wait for [`Output::Written`].
     ///
     /// # Panics
     /// If that is not possible now ([`Archive::can_begin`]).
     pub fn begin(&mut self, group: GroupId, replica: ReplicaId, (first, offset): (u64, i64), state: Bytes) {
-        assert!(self.can_begin(group, replica, first), "another segment is in the way");
+        assert!(self.can_begin(group, replica, first), "another archive file is in the way");
         let builder = Builder::new(group, replica, (first, offset), state);
         let writing = Writing { group, replica, builder, step: Step::Creating, abandoned: false };
         self.issue(DiskOpKind::Create { file: writing.temporary(), len: 0 }, Purpose::Write);
         self.writing = Some(writing);
     }
 
-    /// Like [`Archive::begin`], for an indexed segment of the entries at these extents. Their segments must be kept, and not yet
-    /// retired.
+    /// Like [`Archive::begin`], for an indexed file of the entries at these extents. Their WAL segments must be pinned,
+    /// and not yet retired.
     pub fn begin_indexed(
         &mut self,
         group: GroupId,
@@ -288,10 +288,10 @@ impl Archive {
         self.writing = self.writing.take().map(|it| Writing { builder: it.builder.indexed(extents), ..it });
     }
 
-    /// Adds the next entries to an indexed segment. Wait for [`Output::Stored`] after the last one, otherwise for
+    /// Adds the next entries to an indexed file. Wait for [`Output::Stored`] after the last one, otherwise for
     /// [`Output::Written`].
     pub fn add_outlines(&mut self, outlines: &[Outline]) {
-        let builder = &mut self.writing.as_mut().expect("a segment was begun").builder;
+        let builder = &mut self.writing.as_mut().expect("an archive file was begun").builder;
         if outlines.iter().any(|outline| builder.add_outline(outline)) {
             self.add(&[], true);
         } else {
@@ -299,8 +299,8 @@ impl Archive {
         }
     }
 
-    /// Whether a segment that begins with `first` can be begun: none is being written, and what an earlier attempt left behind
-    /// is gone.
+    /// Whether an archive file that begins with `first` can be begun: none is being written, and what an earlier
+    /// attempt left behind is gone.
     #[must_use]
     pub fn can_begin(&self, group: GroupId, replica: ReplicaId, first: u64) -> bool {
         let temporary = FileId::ArchiveTemporary { group, replica, first };
@@ -308,23 +308,23 @@ impl Archive {
         self.writing.is_none() && !left
     }
 
-    /// Bytes of the segment under way.
+    /// Bytes of the archive file under way.
     #[must_use]
     pub fn written(&self) -> u64 {
-        self.writing.as_ref().map_or(0, |writing| writing.builder.segment.bytes)
+        self.writing.as_ref().map_or(0, |writing| writing.builder.archive_file.bytes)
     }
 
-    /// Adds the next entries. With `last` the segment is complete: wait for [`Output::Stored`], otherwise for
+    /// Adds the next entries. With `last` the archive file is complete: wait for [`Output::Stored`], otherwise for
     /// [`Output::Written`].
     ///
     /// # Panics
-    /// If the piece before it is still being written, or no segment is.
+    /// If the piece before it is still being written, or no archive file is.
     pub fn add(&mut self, entries: &[Entry], last: bool) {
-        let writing = self.writing.as_mut().expect("a segment was begun");
+        let writing = self.writing.as_mut().expect("an archive file was begun");
         assert!(writing.step == Step::Open, "a piece is under way");
         assert!(
-            entries.first().is_none_or(|first| first.index > writing.builder.segment.last),
-            "the entries of a segment ascend"
+            entries.first().is_none_or(|first| first.index > writing.builder.archive_file.last),
+            "the entries of an archive file ascend"
         );
         let (at, data) = writing.builder.add(entries, last);
         writing.step = if last { Step::Ending } else { Step::Writing };
@@ -333,7 +333,7 @@ impl Archive {
         self.issue(write, Purpose::Write);
     }
 
-    /// Gives up the segment under way.
+    /// Gives up the archive file under way.
     pub fn abandon(&mut self) {
         let Some(writing) = &mut self.writing else { return };
         writing.abandoned = true;
@@ -349,10 +349,10 @@ impl Archive {
         self.advance();
     }
 
-    /// Reads entries that lie in a segment: those from the first one wanted on, at least one.
+    /// Reads entries that lie in an archive file: those from the first one wanted on, at least one.
     pub fn read(&mut self, token: u64, range: Range) {
         let stored = self.replicas.get(&range.group);
-        match stored.and_then(|stored| Reading::plan(token, range, stored.replica, &stored.segments)) {
+        match stored.and_then(|stored| Reading::plan(token, range, stored.replica, &stored.files)) {
             Some(reading) => self.go_on_reading(reading),
             None => self.outputs.push_back(Output::Deleted { token, low: range.low }),
         }
@@ -361,9 +361,9 @@ impl Archive {
     /// Makes the next read verify the index on the disk, if a file begins with entry `first`.
     pub fn uncache_index(&mut self, group: GroupId, first: u64) {
         if let Some(stored) = self.replicas.get(&group)
-            && let Some(segment) = stored.segments.iter().find(|segment| segment.first == first)
+            && let Some(archive_file) = stored.files.iter().find(|archive_file| archive_file.first == first)
         {
-            self.reads.forget(segment.file(group, stored.replica));
+            self.reads.forget(archive_file.file(group, stored.replica));
         }
     }
 
@@ -372,31 +372,31 @@ impl Archive {
         self.issue(read, Purpose::Read(Box::new(reading)));
     }
 
-    /// Reads what the partition was before the segment that begins with `first`.
+    /// Reads what the partition was before the archive file that begins with `first`.
     pub fn read_state(&mut self, token: u64, group: GroupId, first: u64) {
         let stored = self.replicas.get(&group);
         let found = stored.and_then(|stored| {
-            let segment = stored.segments.iter().find(|segment| segment.first == first)?;
-            Some((file(group, stored.replica, first), seed(group, stored.replica, first), segment))
+            let archive_file = stored.files.iter().find(|archive_file| archive_file.first == first)?;
+            Some((file(group, stored.replica, first), seed(group, stored.replica, first), archive_file))
         });
-        let Some((file, seed, segment)) = found else {
+        let Some((file, seed, archive_file)) = found else {
             return self.unreadable(token, group, format!("no segment begins with entry {first}"));
         };
-        let (offset, len) = (segment.state_at, (segment.bytes - segment.state_at) as usize);
+        let (offset, len) = (archive_file.state_at, (archive_file.bytes - archive_file.state_at) as usize);
         self.reads.hold(file);
         self.issue(DiskOpKind::Read { file, offset, len }, Purpose::ReadState { token, file, seed });
     }
 
-    /// Removes the segments of a group that end before `first`. No checkpoint may name them any more.
+    /// Removes the archive files of a group that end before `first`. No checkpoint may name them any more.
     pub fn remove_before(&mut self, group: GroupId, first: u64) {
         let Some(stored) = self.replicas.get_mut(&group) else { return };
-        let removed = stored.segments.partition_point(|segment| segment.last < first);
-        let files = stored.segments.drain(..removed).map(|segment| (segment.file(group, stored.replica), false));
+        let removed = stored.files.partition_point(|archive_file| archive_file.last < first);
+        let files = stored.files.drain(..removed).map(|archive_file| (archive_file.file(group, stored.replica), false));
         self.doomed.extend(files);
         self.advance();
     }
 
-    /// Removes all segments of a group. Wait for [`Output::Removed`].
+    /// Removes all archive files of a group. Wait for [`Output::Removed`].
     pub fn remove(&mut self, group: GroupId) {
         if self.writing.as_ref().is_some_and(|writing| writing.group == group) {
             self.abandon();
@@ -404,7 +404,7 @@ impl Archive {
         self.abandon_draft(group);
         self.remove_replaced(group);
         if let Some(stored) = self.replicas.remove(&group) {
-            let files = stored.segments.iter().map(|segment| (segment.file(group, stored.replica), false));
+            let files = stored.files.iter().map(|archive_file| (archive_file.file(group, stored.replica), false));
             self.doomed.extend(files);
         }
         self.doom_found(group);
@@ -414,7 +414,7 @@ impl Archive {
         self.advance();
     }
 
-    /// What is to be done or known next.
+    /// The next output, if any.
     pub fn poll(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
@@ -437,7 +437,7 @@ impl Archive {
             }
             (Purpose::Remove(file), Ok(_)) => {
                 self.doomed.remove(&file);
-                self.kept.release(file);
+                self.pinned.release(file);
                 if let Some(group) = group_of(file) {
                     self.report_removed(group);
                 }
@@ -467,7 +467,7 @@ impl Archive {
                 self.reads.release(reading.file);
                 self.advance();
                 let reason = result.map_or_else(|error| error.to_string(), |_| "the disk returned no data".into());
-                let lost = Some(LostRecords::all_of(&reading.segment));
+                let lost = Some(LostRecords::all_of(&reading.archive_file));
                 let group = reading.range.group;
                 self.outputs.push_back(Output::Unreadable { token: reading.token, group, reason, lost, flaw: None });
             }
@@ -478,7 +478,7 @@ impl Archive {
     }
 
     fn step_done(&mut self) {
-        let writing = self.writing.as_mut().expect("a step belongs to a segment under way");
+        let writing = self.writing.as_mut().expect("a step belongs to an archive file under way");
         if writing.abandoned && writing.step != Step::Renaming {
             return self.give_up();
         }
@@ -490,21 +490,21 @@ impl Archive {
             }
             Step::Ending => {
                 writing.step = Step::Renaming;
-                let to = file(group, replica, writing.builder.segment.first);
+                let to = file(group, replica, writing.builder.archive_file.first);
                 let rename = DiskOpKind::Rename { from: writing.temporary(), to };
                 self.issue(rename, Purpose::Write);
             }
             Step::Renaming => {
-                let (segment, abandoned) = (writing.builder.segment.clone(), writing.abandoned);
+                let (archive_file, abandoned) = (writing.builder.archive_file.clone(), writing.abandoned);
                 self.writing = None;
                 if abandoned {
-                    self.doomed.insert(file(group, replica, segment.first), false);
+                    self.doomed.insert(file(group, replica, archive_file.first), false);
                     return self.advance();
                 }
-                let stored = self.replicas.entry(group).or_insert(ReplicaSegments { replica, segments: Vec::new() });
-                stored.segments.push(segment.clone());
-                self.kept.claim(group, replica, &segment);
-                self.outputs.push_back(Output::Stored(segment));
+                let stored = self.replicas.entry(group).or_insert(ReplicaFiles { replica, files: Vec::new() });
+                stored.files.push(archive_file.clone());
+                self.pinned.claim(group, replica, &archive_file);
+                self.outputs.push_back(Output::Stored(archive_file));
             }
             Step::Open => unreachable!("nothing is under way"),
         }
@@ -512,12 +512,13 @@ impl Archive {
 
     fn was_read(&mut self, mut reading: Reading, data: &Bytes) {
         match self.reads.take(&mut reading, data) {
-            // By time: what its greatest timestamp belongs to may be deleted.
+            // A search by time goes on in the next file, because the record with this file's greatest timestamp may be
+            // deleted.
             Ok(Some(entries)) if entries.is_empty() => {
                 self.advance();
-                let range = Range { low: reading.segment.last + 1, ..reading.range };
+                let range = Range { low: reading.archive_file.last + 1, ..reading.range };
                 let stored = self.replicas.get(&range.group);
-                match stored.and_then(|it| Reading::plan(reading.token, range, it.replica, &it.segments)) {
+                match stored.and_then(|it| Reading::plan(reading.token, range, it.replica, &it.files)) {
                     Some(next) => self.go_on_reading(next),
                     None => self.outputs.push_back(Output::Read {
                         token: reading.token,
@@ -552,7 +553,7 @@ impl Archive {
     }
 
     /// Removes one doomed file that nobody reads. One at a time: a deleted topic may have thousands, and each removal keeps
-    /// the disk from the log's writes for a while.
+    /// the disk from the WAL's writes for a while.
     fn advance(&mut self) {
         if !self.doomed.values().any(|under_way| *under_way) {
             let next = self.doomed.keys().find(|file| !self.reads.is_read(**file)).copied();

@@ -13,7 +13,7 @@ use journal::{DiskDone, DiskError, DiskOpKind, FileId, restored_record, take_ent
 use wire::Entry;
 
 use self::index::Scan;
-use crate::segment::{Index, Parsed, Segment, parse, parse_index, record, seed};
+use crate::archive_file::{ArchiveFile, Index, Parsed, parse, parse_index, record, seed};
 use crate::{Archive, Output, Purpose};
 
 /// Damage that can be mended.
@@ -30,7 +30,7 @@ pub(crate) struct Mending {
     token: u64,
     group: GroupId,
     replica: ReplicaId,
-    segment: Segment,
+    archive_file: ArchiveFile,
 }
 
 #[derive(Debug)]
@@ -55,11 +55,11 @@ pub(crate) type Next = Result<(Step, DiskOpKind), &'static str>;
 
 impl Mending {
     fn file(&self) -> FileId {
-        self.segment.file(self.group, self.replica)
+        self.archive_file.file(self.group, self.replica)
     }
 
     fn seed(&self) -> u32 {
-        seed(self.group, self.replica, self.segment.identity())
+        seed(self.group, self.replica, self.archive_file.identity())
     }
 
     fn on_read(&self, step: Step, data: Bytes) -> Next {
@@ -70,7 +70,7 @@ impl Mending {
             Step::ReadingSlot { entry, file, offset, first } => {
                 let mut rest = data.clone();
                 let record = match file {
-                    FileId::Kept(number) => self.restore_pinned(&mut rest, number, first, &entry),
+                    FileId::Pinned(number) => self.restore_pinned(&mut rest, number, first, &entry),
                     _ => self.restore_copied(&mut rest, first, &entry),
                 };
                 let record = record.filter(|it| it.len() <= rest.len()).ok_or("the sound copy does not fit")?;
@@ -80,7 +80,7 @@ impl Mending {
                         && take_entry(&mut rest.clone(), number, (self.group, entry.index), false).is_some()
                 };
                 let step = match file {
-                    FileId::Kept(number) if has_other_checksum(number) => Step::AwaitingRetirement(number),
+                    FileId::Pinned(number) if has_other_checksum(number) => Step::AwaitingRetirement(number),
                     _ => Step::Writing,
                 };
                 Ok((step, DiskOpKind::Patch { file, offset: offset + skipped as u64, data: record }))
@@ -95,12 +95,12 @@ impl Mending {
         let (file, bytes, first) = match index {
             Index::Places(slots) => {
                 let at = slots.iter().rposition(|slot| slot.index <= entry.index).ok_or(absent)?;
-                let end = slots.get(at + 1).map_or(self.segment.index_at, |next| next.at);
+                let end = slots.get(at + 1).map_or(self.archive_file.index_at, |next| next.at);
                 (self.file(), slots[at].at..end, slots[at].index)
             }
             Index::Extents(slots) => {
                 let slot = slots.iter().rfind(|slot| slot.index <= entry.index).ok_or(absent)?;
-                (FileId::Kept(slot.at.segment), slot.at.range(), slot.index)
+                (FileId::Pinned(slot.at.segment), slot.at.range(), slot.index)
             }
         };
         let offset = bytes.start;
@@ -131,7 +131,7 @@ impl Mending {
         let found = slot.get(..record.len())?;
         // Replicas compact independently, so only the stored checksum, or all the rest, proves that this is the same batch.
         let is_same = found[4..8] == record[4..8] || found[8..] == record[8..];
-        (if self.segment.is_compacted() { is_same } else { next == entry.index }).then_some(record)
+        (if self.archive_file.is_compacted() { is_same } else { next == entry.index }).then_some(record)
     }
 }
 
@@ -140,7 +140,7 @@ impl Archive {
     pub fn mend_entry(&mut self, token: u64, group: GroupId, entry: Entry) {
         let Some(mending) = self.begin_mending(token, group, entry.index) else { return };
         let file = mending.file();
-        let (offset, len) = mending.segment.index_range();
+        let (offset, len) = mending.archive_file.index_range();
         let next = match self.reads.cached_index(file) {
             Some(index) => mending.read_slot(index, entry),
             None => Ok((Step::ReadingIndex(entry), DiskOpKind::Read { file, offset, len })),
@@ -157,13 +157,13 @@ impl Archive {
     }
 
     fn begin_mending(&mut self, token: u64, group: GroupId, index: u64) -> Option<Box<Mending>> {
-        let Some(segment) = self.segments(group).iter().find(|it| (it.first..=it.last).contains(&index)).cloned()
+        let Some(archive_file) = self.files(group).iter().find(|it| (it.first..=it.last).contains(&index)).cloned()
         else {
             // The file has been deleted, and its damage with it.
             self.outputs.push_back(Output::Mended { token, group, result: Ok(()) });
             return None;
         };
-        let mending = Mending { token, group, replica: self.replicas[&group].replica, segment };
+        let mending = Mending { token, group, replica: self.replicas[&group].replica, archive_file };
         // While the file is held, its parts of pinned segments are neither trimmed nor recycled.
         self.reads.hold(mending.file());
         Some(Box::new(mending))
@@ -177,7 +177,7 @@ impl Archive {
             }
             Ok(_) => {
                 // A damaged index has kept its pinned segments from being trimmed.
-                self.kept.look_again(mending.segment.shares());
+                self.pinned.look_again(mending.archive_file.shares());
                 self.end_mending(&mending, Ok(()));
             }
             Err(error) => self.end_mending(&mending, Err(error.to_string())),
@@ -195,7 +195,7 @@ impl Archive {
             Ok((Step::AwaitingRetirement(_), _)) if self.doomed.contains_key(&mending.file()) => {
                 self.end_mending(&mending, Ok(()))
             }
-            Ok((Step::AwaitingRetirement(number), _)) if !self.kept.is_retired(number) => {
+            Ok((Step::AwaitingRetirement(number), _)) if !self.pinned.is_retired(number) => {
                 self.postponed.push((mending, next));
                 self.outputs.push_back(Output::RenewalWanted);
             }

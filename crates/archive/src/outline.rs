@@ -1,10 +1,11 @@
-//! An entry without its records: all that an index and a partition's state need of it.
+//! The archiver should not have to read back entries that it only indexes or deletes. An outline has all that an index
+//! and a partition's state need of an entry, and is small enough to stay in memory.
 
 use bytes::Bytes;
 use stream::BatchHeader;
 use wire::{Entry, EntryKind};
 
-/// See the module.
+/// An entry without its records.
 #[derive(Clone, Debug)]
 pub enum Outline {
     Records {

@@ -1,4 +1,7 @@
-//! Reading entries back. The index of a segment is read first, and kept while there is room.
+//! Reads entries from archive files.
+//!
+//! A read needs the file's index to know where to begin. That costs a disk read of its own, so recent indexes are
+//! cached.
 
 mod indexed;
 
@@ -14,13 +17,13 @@ use stream::{BatchHeader, Seek};
 use wire::{Entry, EntryKind};
 
 use crate::Flaw;
-use crate::segment::{
-    HEAD_BYTES, Index, Parsed, SLOT_BYTES, Segment, Slot, check, claimed_index, parse, parse_index, seed,
+use crate::archive_file::{
+    ArchiveFile, HEAD_BYTES, Index, Parsed, SLOT_BYTES, Slot, check, claimed_index, parse, parse_index, seed,
 };
 
-/// Indexes of segments that are kept in memory, ...
+/// The most indexes that are cached.
 const INDEXES_MAX: usize = 256;
-/// ... and their slots together, of up to 48 bytes each.
+/// The most slots in all cached indexes together. A slot takes up to 48 bytes.
 const SLOTS_MAX: usize = 256 << 10;
 
 /// Entries to be read.
@@ -28,11 +31,11 @@ const SLOTS_MAX: usize = 256 << 10;
 pub struct Range {
     pub group: GroupId,
     pub low: u64,
-    /// Inclusive. It does not count in a compacted segment, where nothing may be left up to there.
+    /// The last entry to read. A compacted file ignores this bound, because it may have nothing left up to there.
     pub high: u64,
     /// What to begin with, instead of `low`.
     pub seek: Option<Seek>,
-    /// One entry comes in any case.
+    /// A read returns at least one entry, even if that is larger.
     pub bytes_max: usize,
 }
 
@@ -43,10 +46,10 @@ pub(crate) struct Reading {
     pub range: Range,
     pub file: FileId,
     seed: u32,
-    pub segment: Segment,
-    /// Until it is known, the index is being read.
+    pub archive_file: ArchiveFile,
+    /// This is `None` while the index is being read.
     index: Option<Arc<Index>>,
-    /// Where the read of a segment's own records begins, and its length.
+    /// Where the read of an archive file's own records begins, and its length.
     data: Option<(u64, usize)>,
     /// The entry that is expected there. A compacted file may have a later one.
     expected: u64,
@@ -56,31 +59,35 @@ pub(crate) struct Reading {
 }
 
 impl Reading {
-    pub(crate) fn plan(token: u64, range: Range, replica: ReplicaId, segments: &[Segment]) -> Option<Reading> {
+    pub(crate) fn plan(token: u64, range: Range, replica: ReplicaId, files: &[ArchiveFile]) -> Option<Reading> {
         let at = match range.seek {
-            None => segments.partition_point(|segment| segment.last < range.low),
-            Some(Seek::Offset(offset)) => segments.partition_point(|segment| segment.next_offset <= offset),
+            None => files.partition_point(|archive_file| archive_file.last < range.low),
+            Some(Seek::Offset(offset)) => files.partition_point(|archive_file| archive_file.next_offset <= offset),
             Some(Seek::Timestamp(time, offset)) => {
-                let holds = |segment: &Segment| {
-                    segment.last >= range.low && segment.max_timestamp >= time && segment.next_offset > offset
+                let holds = |archive_file: &ArchiveFile| {
+                    archive_file.last >= range.low
+                        && archive_file.max_timestamp >= time
+                        && archive_file.next_offset > offset
                 };
-                segments.iter().position(holds)?
+                files.iter().position(holds)?
             }
         };
-        // What comes before the first segment is deleted.
-        let begins = |segment: &&Segment| match range.seek {
-            None => segment.first <= range.low,
-            Some(Seek::Offset(offset)) => segment.base_offset <= offset,
+        // What comes before the first archive file is deleted.
+        let begins = |archive_file: &&ArchiveFile| match range.seek {
+            None => archive_file.first <= range.low,
+            Some(Seek::Offset(offset)) => archive_file.base_offset <= offset,
             Some(Seek::Timestamp(..)) => true,
         };
-        let segment = segments.get(at).filter(begins).filter(|it| it.first <= range.high || it.is_compacted())?.clone();
-        let (file, seed) = (segment.file(range.group, replica), seed(range.group, replica, segment.identity()));
+        let archive_file =
+            files.get(at).filter(begins).filter(|it| it.first <= range.high || it.is_compacted())?.clone();
+        let (file, seed) =
+            (archive_file.file(range.group, replica), seed(range.group, replica, archive_file.identity()));
         Some(Reading {
             token,
             range,
             file,
             seed,
-            segment,
+            archive_file,
             data: None,
             expected: 0,
             index: None,
@@ -137,15 +144,19 @@ pub struct LostRecords {
     /// Offset after the last.
     #[n(1)]
     pub next: i64,
-    /// Offset after the last record in their segment. As long as the partition has the segment, nobody can get all of its
-    /// records.
+    /// Offset after the last record in their archive file. As long as the partition has the archive file, nobody can
+    /// get all of its records.
     #[n(2)]
     pub segment_end: i64,
 }
 
 impl LostRecords {
-    pub(crate) fn all_of(segment: &Segment) -> LostRecords {
-        LostRecords { first: segment.base_offset, next: segment.next_offset, segment_end: segment.next_offset }
+    pub(crate) fn all_of(archive_file: &ArchiveFile) -> LostRecords {
+        LostRecords {
+            first: archive_file.base_offset,
+            next: archive_file.next_offset,
+            segment_end: archive_file.next_offset,
+        }
     }
 }
 
@@ -169,7 +180,7 @@ impl Reads {
 
     pub(crate) fn forget(&mut self, file: FileId) {
         self.indexes.remove(&file);
-        self.order.retain(|kept| *kept != file);
+        self.order.retain(|cached| *cached != file);
     }
 
     /// What to read next.
@@ -179,14 +190,14 @@ impl Reads {
         reading.index = reading.index.take().or_else(|| self.indexes.get(&file).cloned());
         match reading.index.clone().as_deref() {
             None => {
-                let (offset, len) = reading.segment.index_range();
+                let (offset, len) = reading.archive_file.index_range();
                 DiskOpKind::Read { file, offset, len }
             }
             Some(Index::Extents(slots)) => reading.next_stretch(slots),
             Some(Index::Places(slots)) => {
                 let (at, first) = slots.get(reading.begin(slots)).map_or((HEAD_BYTES, 0), |slot| (slot.at, slot.index));
                 reading.expected = reading.expected.max(first);
-                let len = bounded(&reading.segment, at, reading.range.bytes_max + SLOT_BYTES as usize);
+                let len = bounded(&reading.archive_file, at, reading.range.bytes_max + SLOT_BYTES as usize);
                 let (offset, len) = *reading.data.get_or_insert((at, len));
                 DiskOpKind::ReadRecords { file, offset, len, check: check(reading.seed, len) }
             }
@@ -203,45 +214,45 @@ impl Reads {
             Some(Index::Extents(slots)) => reading.take_stretch(slots, data),
             Some(Index::Places(slots)) => Reads::take_records(reading, slots, data),
             None => {
-                let (file, segment) = (reading.file, &reading.segment);
+                let (file, archive_file) = (reading.file, &reading.archive_file);
                 let Some(index) = parse_index(reading.seed, data).map(Arc::new) else {
                     return Err(Damage {
                         file,
-                        at: segment.index_at,
+                        at: archive_file.index_at,
                         reason: "the index has a wrong checksum",
-                        lost: LostRecords::all_of(segment),
-                        flaw: Some(Flaw::Index(segment.first)),
+                        lost: LostRecords::all_of(archive_file),
+                        flaw: Some(Flaw::Index(archive_file.first)),
                     });
                 };
                 reading.index = Some(index.clone());
-                self.keep(file, index);
+                self.cache_index(file, index);
                 Ok(None)
             }
         }
     }
 
     fn take_records(reading: &mut Reading, slots: &[Slot], data: &Bytes) -> Result<Option<Vec<Entry>>, Damage> {
-        let segment = &reading.segment;
+        let archive_file = &reading.archive_file;
         let (at, len) = reading.data.expect("records were read");
         let (mut rest, mut entries, mut bytes) = (data.clone(), Vec::new(), 0);
         // Offset after the last record that is sound.
-        let (mut position, mut sound) = (at, segment.base_offset);
+        let (mut position, mut sound) = (at, archive_file.base_offset);
         let damaged = |at, sound, flaw, reason| {
             let next = slots.get(slots.partition_point(|slot| slot.at <= at));
             let begins =
                 slots.iter().rev().find(|slot| slot.at <= at).map_or(sound, |slot| slot.base_offset.max(sound));
-            let segment_end = segment.next_offset;
+            let segment_end = archive_file.next_offset;
             let next = next.map_or(segment_end, |slot| slot.base_offset);
             Err(Damage { file: reading.file, at, reason, flaw, lost: LostRecords { first: begins, next, segment_end } })
         };
         let flaw = |expected: u64, record: &[u8]| {
-            let index = if segment.is_compacted() { claimed_index(record)? } else { expected };
-            (expected..=segment.last).contains(&index).then_some(Flaw::Entry(index))
+            let index = if archive_file.is_compacted() { claimed_index(record)? } else { expected };
+            (expected..=archive_file.last).contains(&index).then_some(Flaw::Entry(index))
         };
         if data.len() < len {
             return damaged(at + data.len() as u64, sound, None, "the file ends before its length");
         }
-        while position < reading.segment.index_at {
+        while position < reading.archive_file.index_at {
             let (taken, parsed) = parse(reading.seed, &rest, reading.verified);
             if let Parsed::Entry(entry) = &parsed
                 && entry.kind == EntryKind::Batch
@@ -256,7 +267,7 @@ impl Reads {
                 Parsed::Entry(entry) if entries.is_empty() && reading.passes(&entry) => {}
                 Parsed::Entry(entry) => {
                     let full = bytes + entry.data.len() > reading.range.bytes_max && !entries.is_empty();
-                    if full || entry.index > reading.range.high && !reading.segment.is_compacted() {
+                    if full || entry.index > reading.range.high && !reading.archive_file.is_compacted() {
                         break;
                     }
                     bytes += entry.data.len();
@@ -265,7 +276,7 @@ impl Reads {
                 // What comes before the damage is good.
                 Parsed::Short(_) | Parsed::Damaged if !entries.is_empty() => break,
                 Parsed::Short(needed) => {
-                    let len = bounded(&reading.segment, position, needed.max(SLOT_BYTES as usize));
+                    let len = bounded(&reading.archive_file, position, needed.max(SLOT_BYTES as usize));
                     if len < needed {
                         return damaged(
                             position,
@@ -304,7 +315,7 @@ impl Reads {
         }
     }
 
-    fn keep(&mut self, file: FileId, index: Arc<Index>) {
+    fn cache_index(&mut self, file: FileId, index: Arc<Index>) {
         if self.indexes.insert(file, index).is_none() {
             self.order.push_back(file);
         }
@@ -317,6 +328,6 @@ impl Reads {
 }
 
 /// So many bytes from `at` on, but no further than the entries go.
-fn bounded(segment: &Segment, at: u64, len: usize) -> usize {
-    len.min(usize::try_from(segment.index_at.saturating_sub(at)).unwrap_or(usize::MAX))
+fn bounded(archive_file: &ArchiveFile, at: u64, len: usize) -> usize {
+    len.min(usize::try_from(archive_file.index_at.saturating_sub(at)).unwrap_or(usize::MAX))
 }

@@ -1,13 +1,13 @@
 //! The archive on a disk in memory.
 
-#[path = "archive/kept.rs"]
-mod kept;
 #[path = "archive/mend.rs"]
 mod mend;
+#[path = "archive/pinned.rs"]
+mod pinned;
 #[path = "../../journal/tests/support/mod.rs"]
 mod support;
 
-use archive::{Archive, Output, Range, Segment};
+use archive::{Archive, ArchiveFile, Output, Range};
 use base::{GroupId, ReplicaId, SplitMix64};
 use bytes::Bytes;
 use journal::{DiskOpKind, FileId};
@@ -48,8 +48,8 @@ impl Host {
         said
     }
 
-    /// Writes a segment, piece by piece.
-    fn store(&mut self, pieces: &[&[Entry]]) -> Segment {
+    /// Writes an archive file, piece by piece.
+    fn store(&mut self, pieces: &[&[Entry]]) -> ArchiveFile {
         let first = pieces[0][0].index;
         self.archive.begin(GROUP, REPLICA, (first, offset_of(&pieces[0][0])), state());
         for (at, piece) in pieces.iter().enumerate() {
@@ -57,7 +57,7 @@ impl Host {
             self.archive.add(piece, at + 1 == pieces.len());
         }
         match self.run().as_slice() {
-            [Output::Stored(segment)] => segment.clone(),
+            [Output::Stored(archive_file)] => archive_file.clone(),
             other => panic!("{other:?}"),
         }
     }
@@ -72,7 +72,7 @@ impl Host {
         }
     }
 
-    /// What the partition was before the segment that begins with `first`.
+    /// What the partition was before the archive file that begins with `first`.
     fn read_state(&mut self, first: u64) -> Result<Bytes, String> {
         self.archive.read_state(6, GROUP, first);
         match self.run().pop() {
@@ -82,8 +82,8 @@ impl Host {
         }
     }
 
-    /// The next process, whose partition has these segments.
-    fn restart(self, segments: Vec<Segment>) -> (Host, Result<(), String>) {
+    /// The next process, whose partition has these archive files.
+    fn restart(self, archive_files: Vec<ArchiveFile>) -> (Host, Result<(), String>) {
         let mut host = Host { disk: self.disk, ..Host::default() };
         let files: Vec<_> = host
             .disk
@@ -92,7 +92,7 @@ impl Host {
             .map(|file| (file, host.disk.content(file).map_or(0, <[u8]>::len) as u64))
             .collect();
         host.archive.start(files, |group, replica| (group, replica) == (GROUP, REPLICA));
-        let adopted = host.archive.adopt(GROUP, REPLICA, segments).pop().map_or(Ok(()), |(reason, _)| Err(reason));
+        let adopted = host.archive.adopt(GROUP, REPLICA, archive_files).pop().map_or(Ok(()), |(reason, _)| Err(reason));
         host.run();
         (host, adopted)
     }
@@ -118,8 +118,8 @@ fn offset_of(entry: &Entry) -> i64 {
     BatchHeader::read(&entry.data).map_or(0, |header| header.base_offset)
 }
 
-/// Two segments: entries 2 to 12 in two pieces, and 13 to 20.
-fn archived() -> (Host, Vec<Segment>) {
+/// Two archive files: entries 2 to 12 in two pieces, and 13 to 20.
+fn archived() -> (Host, Vec<ArchiveFile>) {
     let mut host = Host::default();
     let first = host.store(&[&entries(2, 5), &entries(6, 12)]);
     let second = host.store(&[&entries(13, 20)]);
@@ -128,11 +128,11 @@ fn archived() -> (Host, Vec<Segment>) {
 
 #[test]
 fn entries_come_back_by_index_offset_and_time() {
-    let (host, segments) = archived();
+    let (host, archive_files) = archived();
     let shown: Vec<_> =
-        segments.iter().map(|it| (it.first, it.last, it.base_offset, it.next_offset, it.max_timestamp)).collect();
+        archive_files.iter().map(|it| (it.first, it.last, it.base_offset, it.next_offset, it.max_timestamp)).collect();
     assert_eq!(shown, [(2, 12, 0, 20, 120), (13, 20, 20, 36, 200)]);
-    let (mut host, adopted) = host.restart(segments);
+    let (mut host, adopted) = host.restart(archive_files);
     assert_eq!(adopted, Ok(()));
     for low in 2..=20 {
         let last = if low <= 12 { 12 } else { 20 };
@@ -173,7 +173,7 @@ fn a_time_that_only_a_deleted_record_has_is_sought_in_the_next_segment_and_is_no
 
 #[test]
 fn a_partition_that_begins_later_has_the_state_from_before_it() {
-    let (mut host, segments) = archived();
+    let (mut host, archive_files) = archived();
     host.archive.remove_before(GROUP, 12);
     assert_eq!(host.run(), []);
     assert_eq!(host.read((2, 20), None, 1), Ok(entries(2, 2)), "entry 12 is still wanted, and with it its segment");
@@ -188,20 +188,20 @@ fn a_partition_that_begins_later_has_the_state_from_before_it() {
     assert_eq!(host.read_state(2), Err("no segment begins with entry 2".into()));
     let file = FileId::Archive { group: GROUP, replica: REPLICA, first: 13 };
     host.disk.edit(file, |content| *content.last_mut().expect("it ends with the state") ^= 1);
-    let (mut host, _) = host.restart(vec![segments[1].clone()]);
+    let (mut host, _) = host.restart(vec![archive_files[1].clone()]);
     assert_eq!(host.read_state(13), Err("the state at the end of archive-7-3-13 is damaged".into()));
 }
 
 #[test]
 fn any_flipped_bit_is_noticed_when_it_is_read() {
-    let (host, segments) = archived();
+    let (host, archive_files) = archived();
     let file = FileId::Archive { group: GROUP, replica: REPLICA, first: 13 };
     let length = host.disk.content(file).expect("it is there").len();
     // The head is for people and tools: what it says stands in the checksums of all records.
     for at in (64..length).step_by(997) {
         let mut disk = host.disk.clone();
         disk.edit(file, |content| content[at] ^= 1 << (at % 8));
-        let (mut damaged, _) = Host { disk, ..Host::default() }.restart(segments.clone());
+        let (mut damaged, _) = Host { disk, ..Host::default() }.restart(archive_files.clone());
         // What comes before it is good.
         let mut next = 13;
         let reason = loop {
@@ -221,15 +221,15 @@ fn any_flipped_bit_is_noticed_when_it_is_read() {
 
 #[test]
 fn only_what_a_checkpoint_names_outlives_a_restart() {
-    let (mut host, segments) = archived();
+    let (mut host, archive_files) = archived();
     host.archive.begin(GROUP, REPLICA, (21, 36), state());
     assert_eq!(host.run(), [Output::Written]);
-    let (host, adopted) = host.restart(vec![segments[0].clone()]);
+    let (host, adopted) = host.restart(vec![archive_files[0].clone()]);
     assert_eq!(
         (adopted, host.disk.names()),
         (Ok(()), vec![FileId::Archive { group: GROUP, replica: REPLICA, first: 2 }])
     );
-    let (_, adopted) = host.restart(segments);
+    let (_, adopted) = host.restart(archive_files);
     assert_eq!(adopted, Err("archive-7-3-13 is missing".into()));
 }
 

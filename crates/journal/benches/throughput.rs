@@ -1,4 +1,5 @@
-//! How much the journal itself costs: entries of 1 KiB over 100 groups in rounds of 200, on a disk that is memory.
+//! How much the journal itself costs: entries of 1 KiB over 100 groups in write batches of 200, on a disk that is
+//! memory.
 //!
 //! The pure layers read no clock, this file included; time it from outside:
 //!
@@ -13,7 +14,7 @@ use std::collections::BTreeMap;
 
 use base::{GroupId, ReplicaId};
 use bytes::Bytes;
-use journal::{Checkpoint, DiskDone, DiskOpKind, FileId, GroupAppend, Journal, JournalConfig, Output, Round};
+use journal::{Checkpoint, DiskDone, DiskOpKind, FileId, GroupAppend, Journal, JournalConfig, Output, WriteBatch};
 use wire::{Entry, EntryKind, HardState, SnapshotMeta};
 
 const GROUPS: u64 = 100;
@@ -105,10 +106,10 @@ fn main() {
             let hard_state = Some(HardState { term: 1, vote: ReplicaId(1), commit: first - 1 });
             GroupAppend { group: GroupId(group), hard_state, entries }
         };
-        journal.append(Round { number, groups: (0..GROUPS).map(append).collect() });
+        journal.append(WriteBatch { number, groups: (0..GROUPS).map(append).collect() });
         memory.settle(&mut journal);
     }
-    assert_eq!(journal.durable_round(), ROUNDS, "everything is durable");
+    assert_eq!(journal.durable_write_batch(), ROUNDS, "everything is durable");
     let entries = GROUPS * ENTRIES_PER_GROUP * ROUNDS;
     println!("appended {entries} entries of {} bytes in {} writes", data.len(), memory.writes);
     let phase = std::env::args().nth(1).unwrap_or_default();

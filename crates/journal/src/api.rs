@@ -1,4 +1,5 @@
-//! What goes into the journal and what comes out of it. See the crate's documentation for the order of things.
+//! The journal does no I/O, so its requests, results and disk operations are plain values. This module defines them,
+//! and the crate's documentation explains their order.
 
 use std::ops::Range;
 
@@ -26,12 +27,12 @@ pub enum FileId {
     CheckpointTemporary { group: GroupId, index: u64 },
     /// Old entries of a partition, from `first` on: the archive's, which the journal leaves alone.
     Archive { group: GroupId, replica: ReplicaId, first: u64 },
-    /// One that is being written.
+    /// An archive file that is being written.
     ArchiveTemporary { group: GroupId, replica: ReplicaId, first: u64 },
-    /// What compaction has left of old entries; the archive's as well.
+    /// An archive file with the records that compaction has retained.
     Compacted { group: GroupId, replica: ReplicaId, number: u64 },
-    /// The second name of a full segment whose entries the archive has indexed. It outlasts the first.
-    Kept(u64),
+    /// The hard link `kept-N`, which pins a full WAL segment for indexed archive files. It outlasts `wal-N`.
+    Pinned(u64),
     /// See [`FileId::WITNESS`].
     Witness(u64),
     /// The place of the scrubber, which the archive keeps.
@@ -47,7 +48,7 @@ impl FileId {
     pub fn name(&self) -> String {
         match self {
             FileId::Wal(sequence) => format!("wal-{sequence:020}"),
-            FileId::Kept(sequence) => format!("kept-{sequence:020}"),
+            FileId::Pinned(sequence) => format!("kept-{sequence:020}"),
             FileId::Witness(number) => format!("end-{number}"),
             FileId::Bookmark(number) => format!("scrub-{number}"),
             FileId::Spare(number) => format!("spare-{number:020}"),
@@ -59,13 +60,13 @@ impl FileId {
         }
     }
 
-    /// The file of that name; `None` for a stranger.
+    /// The file of that name, or `None` if the name is not one of these.
     #[must_use]
     pub fn parse(name: &str) -> Option<FileId> {
         let (kind, rest) = name.split_once('-')?;
         let file = match kind {
             "wal" => FileId::Wal(rest.parse().ok()?),
-            "kept" => FileId::Kept(rest.parse().ok()?),
+            "kept" => FileId::Pinned(rest.parse().ok()?),
             "end" => FileId::Witness(rest.parse().ok()?),
             "scrub" => FileId::Bookmark(rest.parse().ok()?),
             "spare" => FileId::Spare(rest.parse().ok()?),
@@ -128,7 +129,7 @@ pub enum DiskOpKind {
     Patch { file: FileId, offset: u64, data: Bytes },
     /// Renames, replacing; durable on completion.
     Rename { from: FileId, to: FileId },
-    /// Gives a file that no longer changes a second name; durable on completion.
+    /// Gives a file that no longer changes a hard link; durable on completion.
     Link { from: FileId, to: FileId },
     /// Turns these ranges into zeros and frees their space; durable on completion. Other bytes may be read meanwhile.
     Punch { file: FileId, holes: Vec<Range<u64>> },
@@ -206,9 +207,9 @@ pub struct JournalConfig {
     pub segment_bytes: u64,
 }
 
-/// One write and one sync for all groups. Rounds become durable in the order of their numbers.
+/// One write and one sync for all groups. Write batches become durable in the order of their numbers.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Round {
+pub struct WriteBatch {
     /// From 1 up, without gaps, within one start of the process.
     pub number: u64,
     pub groups: Vec<GroupAppend>,
@@ -272,12 +273,12 @@ pub enum Output {
     Disk(DiskOp),
     /// Recovery is done; appends are taken from now on.
     Recovered(Vec<RecoveredGroup>),
-    /// Every round up to this number is durable.
-    Persisted { round: u64 },
+    /// Every write batch up to this number is durable.
+    Persisted { write_batch: u64 },
     /// Answer to [`crate::Journal::read`]: consecutive entries from the first index asked for, at least one.
     /// Unless they are `verified`, a batch among them may be damaged.
     Read { token: u64, result: Result<Vec<Entry>, ReadError>, verified: bool },
-    /// The log is done with a kept segment of that size. Its file stays until [`crate::Journal::free_kept`].
+    /// The log is done with a pinned WAL segment of that size. Its file stays until [`crate::Journal::free_pinned`].
     Retired { segment: u64, bytes: u64 },
     /// The checkpoint is durable, and the log before it may be forgotten.
     CheckpointDone { group: GroupId, index: u64 },
@@ -286,7 +287,7 @@ pub enum Output {
     CheckpointRead { token: u64, result: Result<CheckpointPart, ReadError> },
     /// The group is forgotten, durably.
     Removed { group: GroupId },
-    /// The disk is full: rounds wait, nothing is lost; refuse new writes. `false`: there is space again.
+    /// The disk is full: write batches wait, nothing is lost; refuse new writes. `false`: there is space again.
     DiskFull(bool),
     /// The node must stop: the journal is damaged or the disk failed.
     Fatal(JournalError),

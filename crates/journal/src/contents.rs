@@ -1,5 +1,5 @@
-//! What stands in a segment, record by record, also if no node could start with it: behind a damaged place the next sound
-//! frame is looked for.
+//! Lists the records of a WAL segment. An operator needs that most when no node can start with the file, so the listing
+//! continues at the next sound frame after any damage.
 
 use base::GroupId;
 use bytes::Bytes;
@@ -14,7 +14,7 @@ use crate::segment::Header;
 /// A record of the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogRecord {
-    /// In the file.
+    /// The record's offset in the file.
     pub offset: u64,
     /// Log sequence number.
     pub lsn: u64,
@@ -148,7 +148,7 @@ fn content(offset: u64, record: &Record) -> LogRecord {
         Some(Kind::Checkpoint) => wire::decode(&record.payload).ok().map(RecordContent::Checkpoint),
         Some(Kind::Replica) => wire::decode(&record.payload).ok().map(RecordContent::Replica),
         Some(Kind::Removed) => Some(RecordContent::Removed),
-        Some(Kind::Round) | None => None,
+        Some(Kind::FrameHead) | None => None,
     };
     let content = content.unwrap_or(RecordContent::Unknown);
     LogRecord { offset, lsn: record.lsn, group: record.group, content }

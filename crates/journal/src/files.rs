@@ -1,6 +1,8 @@
-//! Checkpoint files: written under a temporary name, synced, renamed, and only then given a place in the log; the one
-//! before is removed once that place is durable. One is written at a time, in pieces, so that a large state never
-//! crowds out the log's small writes.
+//! Writes checkpoint files so that a crash always leaves a complete one.
+//!
+//! A file is written under a temporary name, synced, renamed, and only then recorded in the WAL. Its predecessor is
+//! removed once that record is durable. One file is written at a time, in pieces, so that a large state never crowds
+//! out small writes.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,12 +24,12 @@ pub(crate) fn checksums(state: &[u8]) -> (u32, Vec<u32>) {
 
 #[derive(Debug)]
 struct Job {
-    /// Of the checkpoint in the queue.
+    /// The checkpoint's number in the queue.
     order: u64,
     group: GroupId,
     index: u64,
     state: Bytes,
-    /// What is written behind it needs it.
+    /// Later writes depend on this file.
     barrier: bool,
     step: Step,
 }

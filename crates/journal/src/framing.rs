@@ -1,13 +1,17 @@
-//! Records and frames: how bytes lie in a segment.
+//! A crash can tear any write. This module lays out the bytes of a WAL segment so that a torn write is noticed, and
+//! harms no earlier one.
 //!
-//! A record is a head of 44 bytes and a payload. A frame is what one write carries: a `Round` record first, then the
-//! records of one or more rounds, then zeros up to the next 4 KiB block. A frame counts as a whole or not at all.
+//! A record is a head of 44 bytes and a payload. A frame is what one write carries: a `FrameHead` record first, then
+//! the records of one or more write batches, then zeros up to the next 4 KiB block. A frame counts as a whole or not at
+//! all.
 //!
-//! Why a whole frame: a hard state whose commit index lies in entries that were torn away would stop Raft. Why blocks:
-//! a disk tears writes at sectors, and rewrites the whole sector around a partial one; a frame that starts on its own
-//! block can be torn without touching what the frame before it made durable. The price is at most one block per write.
-//! Why the checksum over the checksums: after a cut the next frame is written over the torn one, and if that is torn
-//! too, records of both, each sound by itself and with fitting numbers, must not pass for one frame.
+//! Frames count only as a whole, because a hard state whose commit index lies in torn entries would stop Raft.
+//!
+//! Each frame starts on its own block, because a disk rewrites the whole sector around a partial write, and could
+//! damage the previous frame. That costs at most one block per write.
+//!
+//! A frame has a checksum over its records' checksums. After a cut, the next frame overwrites the torn one. If it is
+//! torn too, sound records of both must not pass for one frame.
 
 use base::GroupId;
 use base::simulation::{Plant, planted};
@@ -21,9 +25,9 @@ use crate::check::{RecordCheck, RecordFormat, crc_with_sound_batch, record_crc, 
 pub const BLOCK_BYTES: u64 = 4096;
 /// Bytes of a record before its payload.
 pub(crate) const RECORD_HEAD_BYTES: usize = 44;
-const ROUND_PAYLOAD_BYTES: usize = 32;
+const FRAME_HEAD_PAYLOAD_BYTES: usize = 32;
 /// Bytes of the record that opens a frame.
-pub(crate) const FRAME_HEAD_BYTES: usize = RECORD_HEAD_BYTES + ROUND_PAYLOAD_BYTES;
+pub(crate) const FRAME_HEAD_BYTES: usize = RECORD_HEAD_BYTES + FRAME_HEAD_PAYLOAD_BYTES;
 /// Payloads up to this size are copied next to their heads; larger ones are handed to the disk as they are. Likewise
 /// when they are read back: up to this size they leave the buffer that was read.
 pub(crate) const COPY_BYTES_MAX: usize = 4096;
@@ -34,7 +38,7 @@ static ZEROS: [u8; BLOCK_BYTES as usize] = [0; BLOCK_BYTES as usize];
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
     /// Opens a frame.
-    Round,
+    FrameHead,
     /// A [`wire::journal::ReplicaState`], at the opening of a segment.
     Replica,
     /// A [`wire::HardState`].
@@ -50,7 +54,7 @@ pub(crate) enum Kind {
 impl Kind {
     fn code(self) -> u8 {
         match self {
-            Kind::Round => 1,
+            Kind::FrameHead => 1,
             Kind::Replica => 2,
             Kind::HardState => 3,
             Kind::Checkpoint => 4,
@@ -65,7 +69,7 @@ impl Kind {
     /// `None` for a code that this version does not know.
     pub(crate) fn from_code(code: u8) -> Option<Kind> {
         Some(match code {
-            1 => Kind::Round,
+            1 => Kind::FrameHead,
             2 => Kind::Replica,
             3 => Kind::HardState,
             4 => Kind::Checkpoint,
@@ -204,7 +208,7 @@ pub(crate) struct FrameHead {
 /// The frame head at the start of `block`, if there is a sound one.
 pub(crate) fn parse_frame_head(block: &[u8], seed: u32) -> Option<FrameHead> {
     let head = block.get(..FRAME_HEAD_BYTES)?;
-    if u32_at(head, 0) as usize != ROUND_PAYLOAD_BYTES || head[40] != Kind::Round.code() {
+    if u32_at(head, 0) as usize != FRAME_HEAD_PAYLOAD_BYTES || head[40] != Kind::FrameHead.code() {
         return None;
     }
     let payload = &head[RECORD_HEAD_BYTES..];
@@ -310,14 +314,14 @@ impl FrameBuilder {
     /// Closes the frame.
     pub(crate) fn finish(mut self, durable_lsn: u64, oldest: u64) -> Frame {
         let last_lsn = self.next_lsn - 1;
-        let mut payload = [0u8; ROUND_PAYLOAD_BYTES];
+        let mut payload = [0u8; FRAME_HEAD_PAYLOAD_BYTES];
         payload[..8].copy_from_slice(&durable_lsn.to_le_bytes());
         payload[8..16].copy_from_slice(&oldest.to_le_bytes());
         payload[16..24].copy_from_slice(&last_lsn.to_le_bytes());
         let content = u32::try_from(self.bytes).expect("a frame fits a segment, and a segment is below 4 GiB");
         payload[24..28].copy_from_slice(&content.to_le_bytes());
         payload[28..].copy_from_slice(&self.records_crc.to_le_bytes());
-        let about = About { kind: Kind::Round, group: GroupId(0), index: 0, term: 0 };
+        let about = About { kind: Kind::FrameHead, group: GroupId(0), index: 0, term: 0 };
         let (head, _) = encode_head(self.seed, self.lsn, about, &payload);
         self.parts[0] = Bytes::from([head.as_slice(), payload.as_slice()].concat());
         if !self.buffer.is_empty() {

@@ -1,4 +1,5 @@
-//! Where the entries of one group lie on disk: 16 bytes for each, and its terms as runs.
+//! The entries of one group are scattered over the shared WAL. This index finds them. It takes 16 bytes of memory for
+//! each entry, and stores terms as runs.
 
 use std::collections::VecDeque;
 
@@ -8,14 +9,14 @@ use crate::framing::RECORD_HEAD_BYTES;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Place {
     pub segment: u64,
-    /// Of the record's head, in the file.
+    /// The offset of the record's head in the file.
     pub offset: u32,
-    /// Of the payload.
+    /// The length of the payload.
     pub bytes: u32,
 }
 
 impl Place {
-    /// Of head and payload.
+    /// The bytes of head and payload together.
     pub(crate) fn record_bytes(self) -> usize {
         RECORD_HEAD_BYTES + self.bytes as usize
     }
@@ -62,7 +63,7 @@ pub(crate) struct Log {
     /// to be gone because a later record moves `first` beyond it.
     start: u64,
     places: VecDeque<Place>,
-    /// Of the records at those places.
+    /// The bytes of the records at those places.
     bytes: usize,
     terms: TermRuns,
 }

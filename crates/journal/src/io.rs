@@ -1,4 +1,5 @@
-//! The disk operations under way, and those that wait for space.
+//! Disk operations complete in any order, and may find the disk full. This module remembers the purpose of each one,
+//! and retries those that wait for space.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,7 +14,7 @@ use crate::limits::DISK_FULL_RETRY;
 pub(crate) enum Purpose {
     /// A step of recovery.
     Recovery(crate::recovery::DiskRequest),
-    /// Frame number.
+    /// The frame with this number is written.
     Frame(u64),
     /// A spare gets the name of the next segment.
     SegmentRename,
@@ -21,11 +22,11 @@ pub(crate) enum Purpose {
     SegmentOpen,
     /// A file of the log is removed.
     SegmentRemove,
-    /// A segment gets its second name.
+    /// A segment gets its hard link.
     SegmentLink(u64),
-    /// A segment loses the second name that a failed attempt may have left.
+    /// A segment loses the hard link that a failed attempt may have left.
     SegmentUnlink(u64),
-    /// A kept segment loses its first name.
+    /// A pinned WAL segment loses the name `wal-N`.
     SegmentRetire(u64),
     /// The witness is made or written.
     Witness,

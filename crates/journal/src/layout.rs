@@ -1,4 +1,5 @@
-//! How the groups share each segment. The archiver decides by it whether to keep a segment or to copy from it.
+//! Pinning a WAL segment pays only if each partition's entries lie together in it. This module records how the groups
+//! share each segment, so that the archiver can choose between pinning and copying.
 
 use std::collections::BTreeMap;
 

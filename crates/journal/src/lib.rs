@@ -1,4 +1,5 @@
-//! The journal of a node: one write-ahead log for all its Raft groups, and checkpoint files.
+//! Makes the Raft logs of a core durable. A sync for each group would be too slow, so all groups share one write-ahead
+//! log (WAL). The journal is that WAL and the checkpoint files. In this crate, a segment is always a WAL segment.
 //!
 //! It is sans-IO: calls put work in, [`Journal::poll`] gives [`Output`]s, among them disk operations whose completions
 //! come back through [`Journal::complete`]. Operations may complete in any order. It knows entries, hard states and
@@ -13,9 +14,9 @@
 //! └────────────┘  └────────────┘  │ 4 KiB  │ (frame)│       │     │ old life │  │ old life   │
 //!                                 └────────┴────────┴───────┴─────┴──────────┘  └────────────┘
 //! header  "musterWL", format u32, CRC u32, sequence u64, first LSN u64, size u64
-//! frame   one write: Round record, records, zeros up to a multiple of 4 KiB; whole or not at all
+//! frame   one write: head record, records, zeros up to a multiple of 4 KiB; whole or not at all
 //! record  length u32, CRC u32, LSN u64, group u64, index u64, term u64, kind u8, 3 zeros, payload
-//! Round   durable LSN u64, oldest segment needed u64, last LSN u64, bytes u32, CRC of the record CRCs u32
+//! head    durable LSN u64, oldest segment needed u64, last LSN u64, bytes u32, CRC of the record CRCs u32
 //! ```
 //!
 //! Numbers are little-endian, checksums CRC-32C, those of records seeded with the segment's sequence number, so that
@@ -24,7 +25,7 @@
 //!
 //! # Invariants
 //!
-//! - A round is reported as persisted only when its frames and all before them are durable.
+//! - A write batch is reported as persisted only when its frames and all before them are durable.
 //! - A frame starts on its own block, so a torn write never damages what an earlier one made durable.
 //! - Each frame says what was durable when it was written; an idle log gets a frame that says it (a *mark*). Damage
 //!   below a mark is refused at start, with file and offset; above it the log is cut. A frame found behind the cut is
@@ -38,7 +39,7 @@
 //!   that one. The states at the head of the open segment stand in for everything older: recycling forgets no vote.
 //! - A checkpoint counts from the record in the log that names its size and checksum; its file is durable before, and
 //!   the file before it is removed after.
-//! - A full disk stops nothing for good: the operation waits and is tried again. The spare that is kept ahead is the
+//! - A full disk stops nothing for good: the operation waits and is tried again. The spare that is prepared ahead is the
 //!   reserve: when it cannot be made the disk counts as full, before the open segment is.
 //!
 //! # The archive
@@ -46,8 +47,9 @@
 //! Old entries of large partitions move to files of their own, which the `archive` crate writes into the same directory
 //! ([`Journal::large_log`] says whose). Then their partition gets a checkpoint, and the journal forgets them.
 //!
-//! Or they stay where they are, and the archive writes only an index. Their segment first gets a second name
-//! ([`Journal::keep`]). The log never recycles such a segment: it removes the first name, and reports [`Output::Retired`].
+//! Alternatively the entries stay where they are, and the archive writes only an index. A hard link first pins their
+//! segment ([`Journal::pin`]). The WAL never recycles a pinned segment: it removes its own name, and reports
+//! [`Output::Retired`].
 
 mod api;
 mod check;
@@ -56,9 +58,9 @@ mod files;
 mod framing;
 mod index;
 mod io;
-mod keeping;
 mod layout;
 pub mod limits;
+mod pinning;
 mod pool;
 mod queue;
 mod reader;
@@ -126,13 +128,13 @@ impl Journal {
         self.phase = Phase::Recovering(Box::new(Recovery::start(&self.config, &mut self.io)));
     }
 
-    /// Queues a round. Several queued rounds may be written as one.
+    /// Queues a write batch. Several queued write batches may be written as one.
     ///
     /// # Panics
-    /// Like all calls that change something: before [`Output::Recovered`]; and if the round does not follow the one
-    /// before it, an entry leaves a gap or lies at or below its group's checkpoint, or a hard state goes back.
-    pub fn append(&mut self, round: Round) {
-        self.run(|running, io| running.append(round, io));
+    /// Like all calls that change something: before [`Output::Recovered`]; and if the write batch does not follow the
+    /// one before it, an entry leaves a gap or lies at or below its group's checkpoint, or a hard state goes back.
+    pub fn append(&mut self, write_batch: WriteBatch) {
+        self.run(|running, io| running.append(write_batch, io));
     }
 
     /// Writes a checkpoint file, then its position into the log. Also the birth of a replica (its state is then empty).
@@ -241,7 +243,7 @@ impl Journal {
         self.io.poll()
     }
 
-    /// When the oldest round that is not durable was queued, to the tick: a stuck disk shows here.
+    /// When the oldest write batch that is not durable was queued, to the tick: a stuck disk shows here.
     #[must_use]
     pub fn oldest_pending_since(&self) -> Option<Mono> {
         self.running()?.oldest_pending_since()
@@ -303,7 +305,7 @@ impl Journal {
         self.running().is_some_and(|running| running.pool.is_renewing())
     }
 
-    /// So much is free on the disk.
+    /// Tells the journal how much space is free on the disk.
     pub fn set_free_bytes(&mut self, bytes: u64) {
         self.free_bytes = bytes;
         if let Phase::Running(running) = &mut self.phase {
@@ -348,7 +350,7 @@ impl Journal {
         }
     }
 
-    /// Does not wait with that until the open segment is full, if there is a spare.
+    /// Closes the open segment early if it has an older format and a spare is ready.
     pub fn close_outdated_segment(&mut self) {
         self.run(Running::close_outdated_segment);
     }
@@ -357,9 +359,9 @@ impl Journal {
         if let Phase::Running(running) = &self.phase { Some(running) } else { None }
     }
 
-    /// The highest round number that is durable.
+    /// The highest write batch number that is durable.
     #[must_use]
-    pub fn durable_round(&self) -> u64 {
-        self.running().map_or(0, Running::durable_round)
+    pub fn durable_write_batch(&self) -> u64 {
+        self.running().map_or(0, Running::durable_write_batch)
     }
 }

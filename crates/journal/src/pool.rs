@@ -1,11 +1,12 @@
-//! The segment files: which are there, which wait as spares, which may go.
+//! Creating and removing WAL segments is slow, so the pool recycles their files as spares.
 //!
-//! One spare is always kept ahead. It is the reserve: when not even that can be made the disk counts as full, while
-//! the open segment still has room for votes and terms.
+//! One spare is always prepared ahead, as a reserve. If it cannot be created, the disk counts as full while the open
+//! segment still has room for votes and terms.
 //!
 //! A recycled file keeps its old bytes until they are overwritten. While the files are renewed, none is recycled.
 //!
-//! A kept segment has two names. The log removes only its own, and gets the file back when the archive is done with it.
+//! A pinned WAL segment has two names. The log removes only its own, and gets the file back when the archive is done
+//! with it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -25,7 +26,7 @@ struct Live {
     bytes: u64,
     /// Reads under way.
     readers: usize,
-    /// Its second name is being made or taken back.
+    /// Its hard link is being made or taken back.
     linking: bool,
 }
 
@@ -44,8 +45,8 @@ pub(crate) struct Pool {
     live: BTreeMap<u64, Live>,
     spares: VecDeque<u64>,
     next: Option<Next>,
-    /// The segments that have a second name, with their sizes.
-    kept: BTreeMap<u64, u64>,
+    /// The segments that have a hard link, with their sizes.
+    pinned: BTreeMap<u64, u64>,
     /// Files that wait for their removal.
     surplus: VecDeque<FileId>,
     /// The times at which the latest segments were begun.
@@ -59,7 +60,7 @@ pub(crate) struct Pool {
     blank: Option<u64>,
     /// While the files are renewed: the last segment that may hold old bytes.
     stale_through: Option<u64>,
-    /// The segments that the last renewal has replaced. Kept ones among them may still hold what it was to erase.
+    /// The segments that the last renewal has replaced. Pinned ones among them may still hold what it was to erase.
     renewed: Range<u64>,
     /// Renames to spares under way.
     recycling: usize,
@@ -69,7 +70,7 @@ pub(crate) struct Pool {
     next_spare: u64,
     /// Segments below are not needed by anything durable.
     oldest: u64,
-    /// On the disk, as far as that is known.
+    /// The free space on the disk, as far as it is known.
     pub free_bytes: u64,
 }
 
@@ -82,55 +83,55 @@ impl Pool {
         Pool { segment_bytes, live, spares, next_spare, free_bytes: u64::MAX, ..Pool::default() }
     }
 
-    /// Takes note of the kept segments among the files that were there at the start.
+    /// Takes note of the pinned WAL segments among the files that were there at the start.
     pub(crate) fn found(&mut self, files: &[(FileId, u64)], io: &mut Io) {
         for &(file, bytes) in files {
-            let FileId::Kept(segment) = file else { continue };
-            self.kept.insert(segment, bytes);
+            let FileId::Pinned(segment) = file else { continue };
+            self.pinned.insert(segment, bytes);
             if !self.live.contains_key(&segment) {
                 self.retired(segment, io);
             }
         }
     }
 
-    /// See [`crate::Journal::keep`].
-    pub(crate) fn keep(&mut self, segment: u64, io: &mut Io) -> bool {
-        let kept = self.kept.contains_key(&segment);
-        let live = self.live.get_mut(&segment).expect("only a segment of the log is kept");
-        if !kept && !std::mem::replace(&mut live.linking, true) {
+    /// See [`crate::Journal::pin`].
+    pub(crate) fn pin(&mut self, segment: u64, io: &mut Io) -> bool {
+        let pinned = self.pinned.contains_key(&segment);
+        let live = self.live.get_mut(&segment).expect("only a segment of the log is pinned");
+        if !pinned && !std::mem::replace(&mut live.linking, true) {
             io.issue(
-                DiskOpKind::Link { from: FileId::Wal(segment), to: FileId::Kept(segment) },
+                DiskOpKind::Link { from: FileId::Wal(segment), to: FileId::Pinned(segment) },
                 Purpose::SegmentLink(segment),
             );
         }
-        kept
+        pinned
     }
 
-    /// The segment's second name is durable.
+    /// The segment's hard link is durable.
     pub(crate) fn linked(&mut self, segment: u64) {
         let live = self.live.get_mut(&segment).expect("it stays while it is linked");
         live.linking = false;
-        self.kept.insert(segment, live.bytes);
+        self.pinned.insert(segment, live.bytes);
     }
 
-    /// The segment certainly has no second name.
+    /// The segment certainly has no hard link.
     pub(crate) fn unlinked(&mut self, segment: u64) {
         self.live.get_mut(&segment).expect("it stays while it is unlinked").linking = false;
     }
 
-    /// The segment has only its second name.
+    /// The WAL has removed its own name for the segment, so only the hard link is left.
     pub(crate) fn retired(&self, segment: u64, io: &mut Io) {
-        io.output(Output::Retired { segment, bytes: self.kept[&segment] });
+        io.output(Output::Retired { segment, bytes: self.pinned[&segment] });
     }
 
-    /// See [`crate::Journal::free_kept`].
-    pub(crate) fn free_kept(&mut self, segment: u64, io: &mut Io) {
+    /// See [`crate::Journal::free_pinned`].
+    pub(crate) fn free_pinned(&mut self, segment: u64, io: &mut Io) {
         assert!(!self.live.contains_key(&segment), "segment {segment} is still in the log");
-        let bytes = self.kept.remove(&segment).expect("a kept segment is freed once");
+        let bytes = self.pinned.remove(&segment).expect("a pinned segment is freed once");
         // Its holes need space again.
         let is_fit = self.slack() > 1 && !io.is_full() && !self.renewed.contains(&segment);
-        if !is_fit || !self.recycle(FileId::Kept(segment), bytes, self.spares_wanted().max(self.begun.len()), io) {
-            self.surplus.push_back(FileId::Kept(segment));
+        if !is_fit || !self.recycle(FileId::Pinned(segment), bytes, self.spares_wanted().max(self.begun.len()), io) {
+            self.surplus.push_back(FileId::Pinned(segment));
         }
         self.advance(io);
     }
@@ -329,13 +330,13 @@ impl Pool {
         for (segment, live) in self.live.range_mut(..self.oldest) {
             if live.linking && io.cancel_waiting(&Purpose::SegmentLink(*segment)) {
                 // Perhaps only the sync has failed. A file with two names would be recycled twice.
-                io.issue(DiskOpKind::Remove { file: FileId::Kept(*segment) }, Purpose::SegmentUnlink(*segment));
+                io.issue(DiskOpKind::Remove { file: FileId::Pinned(*segment) }, Purpose::SegmentUnlink(*segment));
             }
             free.extend((live.readers == 0 && !live.linking).then_some((*segment, live.bytes)));
         }
         for (segment, bytes) in free {
             let file = FileId::Wal(segment);
-            if self.kept.contains_key(&segment) && !planted(Plant::KeptSegmentRecycled) {
+            if self.pinned.contains_key(&segment) && !planted(Plant::KeptSegmentRecycled) {
                 io.issue(DiskOpKind::Remove { file }, Purpose::SegmentRetire(segment));
             } else if !self.recycle(file, bytes, self.spares_wanted(), io) && !self.remove(file, io) {
                 continue;
@@ -412,7 +413,7 @@ mod tests {
             while self.pool.live.len() < segments {
                 self.pool.name_next(self.open + 1, &mut self.io);
                 self.settle();
-                assert!(self.pool.take_next(self.open + 1, &mut self.io).is_some(), "one is kept ahead");
+                assert!(self.pool.take_next(self.open + 1, &mut self.io).is_some(), "one is prepared ahead");
                 self.open += 1;
                 self.pool.opened(self.open);
                 self.settle();
@@ -437,13 +438,13 @@ mod tests {
         let mut log = Log::new();
         log.cycle(1);
         for _ in 0..5 {
-            let kept = log.open..log.open + 20;
-            for segment in kept.clone() {
-                log.pool.keep(segment, &mut log.io);
+            let pinned = log.open..log.open + 20;
+            for segment in pinned.clone() {
+                log.pool.pin(segment, &mut log.io);
                 log.cycle(2);
             }
-            assert_eq!(log.pool.spares.len(), 1, "kept segments are not recycled");
-            kept.for_each(|segment| log.pool.free_kept(segment, &mut log.io));
+            assert_eq!(log.pool.spares.len(), 1, "pinned segments are not recycled");
+            pinned.for_each(|segment| log.pool.free_pinned(segment, &mut log.io));
             log.settle();
         }
         assert_eq!((log.made, log.removed), (22, 0));
@@ -458,12 +459,12 @@ mod tests {
         for cause in [tight, |pool| pool.renew(1)] {
             let mut log = Log::new();
             log.cycle(1);
-            log.pool.keep(1, &mut log.io);
+            log.pool.pin(1, &mut log.io);
             cause(&mut log.pool);
             log.cycle(2);
             assert!(!log.pool.is_renewing());
             log.pool.spares.clear();
-            log.pool.free_kept(1, &mut log.io);
+            log.pool.free_pinned(1, &mut log.io);
             log.settle();
             assert_eq!(log.removed, 1);
         }
@@ -474,7 +475,7 @@ mod tests {
         let mut log = Log::new();
         log.cycle(1);
         let Log { pool, io, .. } = &mut log;
-        pool.keep(1, io);
+        pool.pin(1, io);
         let Some(Output::Disk(link)) = io.poll() else { panic!("nothing is linked") };
         io.settle(link.id, Err(DiskError::Full)).expect("it waits for space");
         pool.forget_below(2);
@@ -484,7 +485,7 @@ mod tests {
                 .filter_map(|it| if let Output::Disk(op) = it { Some(op.kind) } else { None })
                 .collect()
         };
-        assert_eq!(advance(pool), [DiskOpKind::Remove { file: FileId::Kept(1) }]);
+        assert_eq!(advance(pool), [DiskOpKind::Remove { file: FileId::Pinned(1) }]);
         assert_eq!(advance(pool), []);
         pool.unlinked(1);
         assert!(matches!(advance(pool)[..], [DiskOpKind::Rename { from: FileId::Wal(1), .. }]));

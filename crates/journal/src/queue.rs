@@ -1,10 +1,9 @@
-//! What waits to be written, and what may overtake what.
+//! Decides what is written next. A checkpoint's file can take long to write, and should not hold up the WAL meanwhile.
 //!
-//! Rounds keep their order among each other. A checkpoint stands at its place in the queue while its file is written,
-//! and the rest goes on around it, with one exception: what comes after an installed snapshot (or a birth, or a
-//! checkpoint with a hard state) of the same group waits for it, and with a waiting round all rounds behind it. An
-//! ordinary checkpoint only takes effect backwards, so rounds of its own group may pass it. Checkpoints and removals of
-//! one group never pass each other.
+//! Write batches stay in order. They may overtake an ordinary checkpoint, even of their own group, because it affects
+//! only earlier entries. They wait for an installed snapshot, a birth, or a checkpoint with a hard state of one of
+//! their groups, and then all later write batches wait too. The checkpoints and removals of one group never overtake
+//! each other.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -46,18 +45,18 @@ impl Draft {
     }
 }
 
-/// A round, or what is left of it.
+/// A write batch, or what is left of it.
 #[derive(Debug)]
-pub(crate) struct RoundDraft {
+pub(crate) struct WriteBatchDraft {
     pub number: u64,
     records: VecDeque<Draft>,
     bytes: usize,
 }
 
-impl RoundDraft {
+impl WriteBatchDraft {
     pub(crate) fn new(number: u64, records: VecDeque<Draft>) -> Self {
         let bytes = records.iter().map(Draft::bytes).sum();
-        RoundDraft { number, records, bytes }
+        WriteBatchDraft { number, records, bytes }
     }
 
     /// Bytes left, at most.
@@ -116,13 +115,13 @@ pub(crate) struct CheckpointDraft {
     pub chunks: Vec<u32>,
     /// Its file is durable under its name, or it needs none.
     pub ready: bool,
-    /// Later rounds of its group wait for it.
+    /// Later write batches of its group wait for it.
     pub barrier: bool,
 }
 
 #[derive(Debug)]
 pub(crate) enum Item {
-    Round(RoundDraft),
+    WriteBatch(WriteBatchDraft),
     Checkpoint(CheckpointDraft),
     Remove(GroupId),
 }
@@ -140,9 +139,9 @@ impl Queue {
         self.next + 1
     }
 
-    /// Bytes of the rounds that wait, at most.
+    /// Bytes of the write batches that wait, at most.
     pub(crate) fn bytes(&self) -> u64 {
-        let bytes = |item: &Item| if let Item::Round(round) = item { round.bytes() as u64 } else { 0 };
+        let bytes = |item: &Item| if let Item::WriteBatch(write_batch) = item { write_batch.bytes() as u64 } else { 0 };
         self.items.values().map(bytes).sum()
     }
 
@@ -168,7 +167,7 @@ impl Queue {
     pub(crate) fn groups(&self) -> impl Iterator<Item = GroupId> {
         self.items.values().flat_map(|item| {
             let (records, other) = match item {
-                Item::Round(round) => (Some(&round.records), None),
+                Item::WriteBatch(write_batch) => (Some(&write_batch.records), None),
                 Item::Checkpoint(checkpoint) => (None, Some(checkpoint.group)),
                 Item::Remove(group) => (None, Some(*group)),
             };
@@ -185,12 +184,13 @@ impl Queue {
 
     /// The item that may be written next, if any.
     pub(crate) fn next_writable(&self) -> Option<u64> {
-        // Groups whose rounds wait, and those whose checkpoints and removals wait.
-        let (mut rounds, mut others) = (Vec::new(), Vec::new());
+        // Groups whose write batches wait, and those whose checkpoints and removals wait.
+        let (mut write_batches, mut others) = (Vec::new(), Vec::new());
         for (order, item) in &self.items {
             match item {
-                Item::Round(round) => {
-                    let waits = !rounds.is_empty() && round.records.iter().any(|r| rounds.contains(&r.group()));
+                Item::WriteBatch(write_batch) => {
+                    let waits = !write_batches.is_empty()
+                        && write_batch.records.iter().any(|r| write_batches.contains(&r.group()));
                     return (!waits).then_some(*order);
                 }
                 Item::Checkpoint(checkpoint) if checkpoint.ready && !others.contains(&checkpoint.group) => {
@@ -199,12 +199,12 @@ impl Queue {
                 Item::Checkpoint(checkpoint) => {
                     others.push(checkpoint.group);
                     if checkpoint.barrier {
-                        rounds.push(checkpoint.group);
+                        write_batches.push(checkpoint.group);
                     }
                 }
                 Item::Remove(group) if !others.contains(group) => return Some(*order),
-                // Only a checkpoint of the same group holds it back, and rounds of the next life wait behind that one's
-                // own birth.
+                // Only a checkpoint of the same group holds it back, and write batches of the next life wait behind
+                // that one's own birth.
                 Item::Remove(_) => {}
             }
         }
@@ -242,8 +242,8 @@ mod tests {
         Item::Checkpoint(CheckpointDraft { group: GroupId(group), position, chunks: Vec::new(), ready, barrier })
     }
 
-    fn round(group: u64) -> Item {
-        Item::Round(RoundDraft::new(1, VecDeque::from([entry(group, 2, 1)])))
+    fn write_batch(group: u64) -> Item {
+        Item::WriteBatch(WriteBatchDraft::new(1, VecDeque::from([entry(group, 2, 1)])))
     }
 
     fn shown(part: &[Draft]) -> Vec<String> {
@@ -257,30 +257,30 @@ mod tests {
     #[test]
     fn a_cut_group_never_claims_more_than_it_holds() {
         let records = [hard_state(1, 4), entry(1, 3, 10), entry(1, 4, 10), entry(1, 5, 10), hard_state(2, 8)];
-        let mut round = RoundDraft::new(1, VecDeque::from(records));
-        let first = round.take_part(84 + 54);
+        let mut write_batch = WriteBatchDraft::new(1, VecDeque::from(records));
+        let first = write_batch.take_part(84 + 54);
         assert_eq!(shown(&first), ["1: commit 3", "1: entry 3"]);
-        let second = round.take_part(54);
+        let second = write_batch.take_part(54);
         assert_eq!(shown(&second), ["1: entry 4"]);
-        let third = round.take_part(1000);
+        let third = write_batch.take_part(1000);
         assert_eq!(shown(&third), ["1: entry 5", "1: commit 4", "2: commit 8"]);
-        assert!(round.records.is_empty() && round.bytes() == 0);
+        assert!(write_batch.records.is_empty() && write_batch.bytes() == 0);
     }
 
     #[test]
     fn rounds_pass_an_ordinary_checkpoint_but_not_an_install_of_their_group() {
         let mut queue = Queue::default();
         let ordinary = queue.push(checkpoint(1, false, false));
-        let first = queue.push(round(1));
+        let first = queue.push(write_batch(1));
         assert_eq!(queue.next_writable(), Some(first));
         queue.take(first);
         let install = queue.push(checkpoint(1, true, true));
-        let other = queue.push(round(2));
-        let held = queue.push(round(1));
-        let behind = queue.push(round(2));
+        let other = queue.push(write_batch(2));
+        let held = queue.push(write_batch(1));
+        let behind = queue.push(write_batch(2));
         assert_eq!(queue.next_writable(), Some(other), "another group's");
         queue.take(other);
-        assert_eq!(queue.next_writable(), None, "rounds stay in order");
+        assert_eq!(queue.next_writable(), None, "write batches stay in order");
         for expected in [ordinary, install, held, behind] {
             queue.ready(ordinary);
             assert_eq!(queue.next_writable(), Some(expected));

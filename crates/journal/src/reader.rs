@@ -1,5 +1,7 @@
-//! Reading back: entries from memory and disk, parts of checkpoints. Everything that comes from disk is verified,
-//! except for what a record batch's own checksum covers.
+//! Reads entries and parts of checkpoints.
+//!
+//! A group's entries lie among those of others, so one request may need several disk reads. Everything that comes from
+//! the disk is verified, except for what a record batch's own checksum covers.
 
 use std::collections::BTreeMap;
 
@@ -202,7 +204,7 @@ impl Reader {
                 }
                 return Err(corrupt(FileId::Wal(stretch.segment), place.offset.into(), "an entry cannot be read back"));
             };
-            // A small entry that is kept must not keep the whole stretch in memory.
+            // A small entry is copied, so that it does not hold the whole stretch in memory.
             if entry.data.len() <= COPY_BYTES_MAX {
                 entry.data = Bytes::copy_from_slice(&entry.data);
             }

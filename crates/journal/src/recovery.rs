@@ -1,5 +1,5 @@
-//! From files to state: list, read the segments in order, decide where the log ends, make that end safe, verify the
-//! checkpoints.
+//! Rebuilds the journal's state after a stop, which may have torn the last writes. Recovery reads the WAL segments in
+//! order, decides where the log ends, makes that end safe, and verifies the checkpoints.
 //!
 //! Where a sound frame should follow and none does, the log ends (a torn tail, cut) or is damaged (refused). It is
 //! damaged if anything durable says that more was durable: a later segment's header, the witness, or a frame found further
@@ -166,7 +166,7 @@ impl Recovery {
                     ask(io, read, DiskRequest::Witness);
                 }
                 FileId::Witness(_) => {}
-                // Of another size: from an unfinished creation, or made under another configuration.
+                // A spare of another size was never finished, or was made under another configuration.
                 FileId::Spare(_) if bytes != self.segment_bytes => {
                     mark(Mark::UnfinishedSpareFound);
                     self.remove.push(file);
@@ -181,7 +181,7 @@ impl Recovery {
                 | FileId::ArchiveTemporary { .. }
                 | FileId::Compacted { .. }
                 | FileId::Bookmark(_)
-                | FileId::Kept(_) => self.archive.push((file, bytes)),
+                | FileId::Pinned(_) => self.archive.push((file, bytes)),
             }
         }
         self.left += self.segments.len();
@@ -316,7 +316,7 @@ impl Recovery {
     fn apply(&mut self, kind: Kind, offset: u64, record: &Record) -> Result<(), &'static str> {
         let id = record.group;
         match kind {
-            Kind::Round => Err("a frame within a frame"),
+            Kind::FrameHead => Err("a frame within a frame"),
             Kind::Replica => Err("a replica's state outside the opening of a segment"),
             Kind::HardState => {
                 let hard_state: HardState = wire::decode(&record.payload).map_err(|_| "a malformed hard state")?;
@@ -449,7 +449,7 @@ impl Recovery {
             }
             self.checks.push_back(Check { group: id, file, bytes, expected, at: 0, crc: 0, chunks: Vec::new() });
         }
-        // Of a checkpoint whose place never reached the log, or whose successor's did.
+        // The WAL never recorded this checkpoint, or has recorded its successor.
         self.remove.extend(self.checkpoints.keys().inspect(|_| mark(Mark::StrayCheckpointFound)));
         Ok(())
     }

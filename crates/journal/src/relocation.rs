@@ -22,13 +22,13 @@ use crate::table::{Group, Table};
 
 /// At most this part of a segment is written again to free one.
 const SHARE: u64 = 8;
-/// A checkpoint is asked for when a segment has been kept for this long, and again after that. The group's next ordinary
-/// checkpoint mostly comes earlier.
+/// A checkpoint is requested when a group has held back a segment for this long, and again after that. The group's next
+/// ordinary checkpoint mostly comes earlier.
 const CHECKPOINT_AFTER: Millis = Millis(20_000);
 /// The same if the log has grown long meanwhile.
 const CHECKPOINT_AFTER_WHEN_LONG: Millis = Millis(1_000);
 
-/// A log on its way.
+/// A log that is being moved.
 #[derive(Debug)]
 pub(crate) struct MovingLog {
     pub group: GroupId,
@@ -154,7 +154,7 @@ impl Relocation {
 
     /// Looks for logs that keep the oldest segment, while `current` is written to.
     pub(crate) fn choose(&mut self, table: &Table, current: u64, now: Mono) {
-        let (oldest, count) = table.oldest_pinned().unwrap_or((current, 0));
+        let (oldest, count) = table.oldest_in_use().unwrap_or((current, 0));
         let looked = (oldest, count, current);
         if !matches!(self.step, Step::Idle) || self.looked == Some(looked) {
             return;

@@ -1,4 +1,5 @@
-//! The journal once it has recovered: takes rounds, checkpoints, removals and reads, and moves everything on.
+//! Connects the parts of the journal after recovery. Any request or completion may unblock another part, so this module
+//! advances them all, and reports results in the order of the WAL.
 
 use std::collections::VecDeque;
 
@@ -7,11 +8,11 @@ use base::{GroupId, Millis, Mono, limits};
 use bytes::Bytes;
 use wire::journal::CheckpointPosition;
 
-use crate::api::{Checkpoint, DiskDone, FileId, JournalConfig, JournalError, Output, Round};
+use crate::api::{Checkpoint, DiskDone, FileId, JournalConfig, JournalError, Output, WriteBatch};
 use crate::files::{CheckpointFiles, checksums};
 use crate::io::{Io, Purpose};
 use crate::pool::Pool;
-use crate::queue::{CheckpointDraft, Item, Queue, RoundDraft};
+use crate::queue::{CheckpointDraft, Item, Queue, WriteBatchDraft};
 use crate::reader::{self, Range, Reader, Reads};
 use crate::recovery::Recovered;
 use crate::relocation::Relocation;
@@ -20,8 +21,8 @@ use crate::view::Views;
 use crate::witness::Witness;
 use crate::writer::{Effect, Writer};
 
-/// More than one spare is only kept while the log is written to: until it was idle for this long.
-const SPARE_KEPT: Millis = Millis(10_000);
+/// Spares beyond the first are pooled until the WAL has been idle for this long.
+const SPARES_POOLED_FOR: Millis = Millis(10_000);
 
 /// The running journal.
 #[derive(Debug)]
@@ -37,10 +38,10 @@ pub(crate) struct Running {
     pub relocation: Relocation,
     /// Files that the archive left here.
     pub archive: Vec<(FileId, u64)>,
-    /// Rounds that are not durable, with when they were queued.
+    /// Write batches that are not durable, with when they were queued.
     pending: VecDeque<(u64, Mono)>,
-    last_round: u64,
-    durable_round: u64,
+    last_write_batch: u64,
+    durable_write_batch: u64,
     /// The reason why the next segment could not be begun.
     pub failure: Option<JournalError>,
 }
@@ -64,8 +65,8 @@ impl Running {
             reader: Reader::default(),
             archive,
             pending: VecDeque::new(),
-            last_round: 0,
-            durable_round: 0,
+            last_write_batch: 0,
+            durable_write_batch: 0,
             failure: None,
         };
         running.advance(io);
@@ -80,19 +81,24 @@ impl Running {
         (self.writer.room() + self.pool.spare_bytes()).saturating_sub(self.queue.bytes())
     }
 
-    pub(crate) fn durable_round(&self) -> u64 {
-        self.durable_round
+    pub(crate) fn durable_write_batch(&self) -> u64 {
+        self.durable_write_batch
     }
 
-    pub(crate) fn append(&mut self, round: Round, io: &mut Io) {
-        assert!(round.number == self.last_round + 1, "round {} follows round {}", round.number, self.last_round);
-        self.last_round = round.number;
+    pub(crate) fn append(&mut self, write_batch: WriteBatch, io: &mut Io) {
+        assert!(
+            write_batch.number == self.last_write_batch + 1,
+            "round {} follows round {}",
+            write_batch.number,
+            self.last_write_batch
+        );
+        self.last_write_batch = write_batch.number;
         let mut drafts = VecDeque::new();
-        for append in round.groups {
+        for append in write_batch.groups {
             self.views.append(append, &mut drafts);
         }
-        self.pending.push_back((round.number, io.now));
-        self.queue.push(Item::Round(RoundDraft::new(round.number, drafts)));
+        self.pending.push_back((write_batch.number, io.now));
+        self.queue.push(Item::WriteBatch(WriteBatchDraft::new(write_batch.number, drafts)));
         self.advance(io);
     }
 
@@ -192,7 +198,7 @@ impl Running {
         self.relocation.choose(&self.table, self.writer.sequence(), io.now);
         self.relocate(io);
         self.advance(io);
-        self.pool.drop_spares(self.writer.is_idle(SPARE_KEPT, io.now), io.now);
+        self.pool.drop_spares(self.writer.is_idle(SPARES_POOLED_FOR, io.now), io.now);
         self.writer.write_mark(&self.table, io);
         self.advance(io);
     }
@@ -276,8 +282,8 @@ impl Running {
         }
     }
 
-    /// Begins the next segment if it is needed. Its file gets its name ahead, so that rounds do not wait for that.
-    /// A nearly full disk goes without, because a restart would give up that file.
+    /// Begins the next segment if it is needed. Its file gets its name ahead, so that write batches do not wait for
+    /// that. A nearly full disk goes without, because a restart would give up that file.
     fn change_segments(&mut self, io: &mut Io) {
         let next = self.writer.sequence() + 1;
         if self.failure.is_none()
@@ -310,10 +316,14 @@ impl Running {
                     }
                     self.relocation.end();
                 }
-                Effect::Round(number) => {
-                    assert_eq!(number, self.durable_round + 1, "rounds become durable in order, without gaps");
+                Effect::WriteBatch(number) => {
+                    assert_eq!(
+                        number,
+                        self.durable_write_batch + 1,
+                        "write batches become durable in order, without gaps"
+                    );
                     self.pending.pop_front();
-                    self.durable_round = number;
+                    self.durable_write_batch = number;
                     persisted = Some(number);
                 }
                 Effect::Checkpoint { order, draft } => {
@@ -335,10 +345,11 @@ impl Running {
     fn checkpoint_durable(&mut self, order: u64, draft: CheckpointDraft, io: &mut Io) {
         let CheckpointDraft { group, position, mut chunks, .. } = draft;
         let (index, first) = (position.meta.index, position.first_index);
-        if let Some(kept) = self.table.get(group).filter(|kept| kept.checkpoint.index == index && position.bytes > 0)
+        if let Some(stored) =
+            self.table.get(group).filter(|stored| stored.checkpoint.index == index && position.bytes > 0)
             && chunks.is_empty()
         {
-            chunks.clone_from(&kept.checkpoint_chunks);
+            chunks.clone_from(&stored.checkpoint_chunks);
         }
         let old = self.table.checkpoint(group, position, chunks);
         let old = old.expect("what is queued was checked against the view, which runs ahead of the table");
@@ -355,7 +366,7 @@ impl Running {
 }
 
 fn report(persisted: &mut Option<u64>, io: &mut Io) {
-    if let Some(round) = persisted.take() {
-        io.output(Output::Persisted { round });
+    if let Some(write_batch) = persisted.take() {
+        io.output(Output::Persisted { write_batch });
     }
 }

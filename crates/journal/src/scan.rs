@@ -1,5 +1,5 @@
-//! Going through the bytes of a segment: frames as long as they are sound, then the rest for frames that should not be
-//! there.
+//! A WAL segment does not record where its frames end. A scan reads frames for as long as they are sound. It then
+//! searches the rest for later frames, which can prove that the end is damage and not a torn write.
 
 use bytes::{Buf, Bytes, BytesMut};
 
@@ -34,12 +34,12 @@ pub(crate) struct FrameScan {
 }
 
 impl FrameScan {
-    /// Of a segment, from the first frame on.
+    /// Scans a segment from its first frame.
     pub(crate) fn new(sequence: u64, file_bytes: u64) -> Self {
         FrameScan::from(sequence, file_bytes, BLOCK_BYTES)
     }
 
-    /// Of a segment, from the frame at `offset` on.
+    /// Scans a segment from the frame at `offset`.
     pub(crate) fn from(sequence: u64, file_bytes: u64, offset: u64) -> Self {
         FrameScan { seed: seed(sequence), file_bytes, base: offset, buffer: BytesMut::new(), durable_at: None }
     }

@@ -1,4 +1,5 @@
-//! The first block of a segment: what the file is and what it follows.
+//! WAL segments are recycled, so a file's name does not prove what it holds. The header in its first block says which
+//! segment it is, and with which record it begins.
 
 use base::simulation::{Mark, mark_if};
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use crate::framing::BLOCK_BYTES;
 const MAGIC: [u8; 8] = *b"musterWL";
 /// The newest format that this version reads and writes.
 pub(crate) const FORMAT: u32 = base::version::SEGMENT_FORMAT;
-/// The oldest.
+/// The oldest format that this version reads.
 pub(crate) const FORMAT_MIN: u32 = base::version::SEGMENT_FORMAT_MIN;
 const HEADER_BYTES: usize = 48;
 

@@ -1,5 +1,5 @@
-//! What is durable, of all groups: the state that the records of the log add up to. Recovery and running apply the same
-//! records through the same functions, so that what is found after a crash is what was known before it.
+//! Holds the durable state of all groups. The state after a crash must equal the state before it, so recovery and the
+//! running journal apply the same records through the same functions.
 
 use std::collections::BTreeMap;
 
@@ -63,7 +63,7 @@ impl Group {
     /// Whether the state makes sense once the whole log was read.
     ///
     /// # Errors
-    /// What does not.
+    /// Names the inconsistency.
     pub(crate) fn check(&self) -> Result<(), Reason> {
         if !self.log.is_whole() {
             return Err("entries that a replica still needs are missing");
@@ -83,7 +83,7 @@ impl Group {
 pub(crate) struct Table {
     groups: BTreeMap<GroupId, Group>,
     /// How many groups' logs begin in each segment.
-    pins: BTreeMap<u64, usize>,
+    log_starts: BTreeMap<u64, usize>,
     pub layout: Layout,
 }
 
@@ -102,27 +102,27 @@ impl Table {
 
     /// The oldest segment that is needed, while `current` is written to.
     pub(crate) fn oldest(&self, current: u64) -> u64 {
-        self.pins.keys().next().map_or(current, |oldest| current.min(*oldest))
+        self.log_starts.keys().next().map_or(current, |oldest| current.min(*oldest))
     }
 
     /// The oldest segment in which a log begins, and how many do.
-    pub(crate) fn oldest_pinned(&self) -> Option<(u64, usize)> {
-        self.pins.first_key_value().map(|(segment, count)| (*segment, *count))
+    pub(crate) fn oldest_in_use(&self) -> Option<(u64, usize)> {
+        self.log_starts.first_key_value().map(|(segment, count)| (*segment, *count))
     }
 
-    fn pin(&mut self, before: Option<u64>, after: Option<u64>) {
+    fn move_log_start(&mut self, before: Option<u64>, after: Option<u64>) {
         if before == after {
             return;
         }
         if let Some(segment) = before {
-            let count = self.pins.get_mut(&segment).expect("a log's oldest segment is counted");
+            let count = self.log_starts.get_mut(&segment).expect("a log's oldest segment is counted");
             *count -= 1;
             if *count == 0 {
-                self.pins.remove(&segment);
+                self.log_starts.remove(&segment);
             }
         }
         if let Some(segment) = after {
-            *self.pins.entry(segment).or_default() += 1;
+            *self.log_starts.entry(segment).or_default() += 1;
         }
     }
 
@@ -133,11 +133,11 @@ impl Table {
             None => self.groups.remove(&id),
         };
         let before = old.as_ref().and_then(|group| group.log.oldest_segment());
-        self.pin(before, after);
+        self.move_log_start(before, after);
         old
     }
 
-    /// An entry.
+    /// Applies an entry.
     ///
     /// # Errors
     /// If it fits no log.
@@ -150,11 +150,11 @@ impl Table {
         group.log.append(index, term, place)?;
         self.layout.add(id, index, place);
         let after = group.log.oldest_segment();
-        self.pin(before, after);
+        self.move_log_start(before, after);
         Ok(())
     }
 
-    /// A hard state.
+    /// Applies a hard state.
     ///
     /// # Errors
     /// If it takes the term back.
@@ -167,7 +167,7 @@ impl Table {
         Ok(())
     }
 
-    /// A checkpoint. Returns the file of the one before, if nothing needs it any more.
+    /// Applies a checkpoint. Returns the file of the previous one, if nothing needs it any more.
     ///
     /// # Errors
     /// If it takes the group back.
@@ -193,7 +193,7 @@ impl Table {
                 group.checkpoint_crc = position.crc;
                 group.checkpoint_chunks = chunks;
                 let after = group.log.oldest_segment();
-                self.pin(oldest, after);
+                self.move_log_start(oldest, after);
             }
             same => {
                 let group = Group {
@@ -212,7 +212,7 @@ impl Table {
         Ok(before.filter(|before| Some(*before) != now))
     }
 
-    /// A group's end. Returns its checkpoint's file.
+    /// Removes a group. Returns its checkpoint's file.
     pub(crate) fn remove(&mut self, id: GroupId) -> Option<FileId> {
         self.put(id, None).and_then(|group| group.file(id))
     }

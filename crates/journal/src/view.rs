@@ -1,5 +1,5 @@
-//! What readers see: the log as appended so far, durable or not. What is not durable yet is kept in memory here and
-//! read from here; the rest is found through the table.
+//! Readers must see every entry that was appended, even before it is durable. The view holds such entries in memory.
+//! Durable entries are found through the table.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -105,7 +105,7 @@ impl Views {
         self.groups.get(&group)
     }
 
-    /// Takes a part of a round and says what to write. The hard state comes first: entries of a term that is not
+    /// Takes a part of a write batch and says what to write. The hard state comes first: entries of a term that is not
     /// recorded would be an older life's, should a crash come in between.
     pub(crate) fn append(&mut self, append: GroupAppend, drafts: &mut VecDeque<Draft>) {
         let group = append.group;

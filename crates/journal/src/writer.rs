@@ -1,4 +1,4 @@
-//! The open end of the log: frames under way and the change from one segment to the next.
+//! Appends frames to the WAL so that recovery can tell a torn write from damage.
 //!
 //! Frames may complete in any order; they count in the order they were written. A change of segments waits until every
 //! frame of the old one is durable, and the new one takes frames only once its header and states are. So whoever finds
@@ -54,8 +54,8 @@ pub(crate) enum Effect {
         order: u64,
         group: GroupId,
     },
-    /// The round is written whole.
-    Round(u64),
+    /// The write batch is written whole.
+    WriteBatch(u64),
     /// Logs lie at other places: group, index, term and place of each entry.
     Moved(Vec<(GroupId, u64, u64, Place)>),
 }
@@ -68,7 +68,7 @@ impl Effect {
             }
             Effect::Checkpoint { draft, .. } => (Some(draft.group), None),
             Effect::Moved(entries) => (None, Some(entries)),
-            Effect::Round(_) => (None, None),
+            Effect::WriteBatch(_) => (None, None),
         };
         group.into_iter().chain(moved.into_iter().flatten().map(|entry| entry.0))
     }
@@ -129,7 +129,7 @@ enum Segment {
 /// Where the log ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct End {
-    /// Of the open segment.
+    /// The format of the open segment.
     pub format: u32,
     /// The open segment: number, offset, size; `None` in a new journal.
     pub segment: Option<(u64, u64, u64)>,
@@ -143,7 +143,7 @@ pub(crate) struct End {
 #[derive(Debug)]
 pub(crate) struct Writer {
     segment_bytes: u64,
-    /// Of the latest segment, and of the next one.
+    /// The format of the latest segment.
     format: u32,
     next_format: u32,
     segment: Segment,
@@ -508,18 +508,18 @@ impl FrameFiller {
         while let Some(order) = queue.next_writable() {
             let item = queue.get_mut(order).expect("it was just found");
             let taken = match item {
-                Item::Round(round) if self.fits(round.bytes()) => {
-                    let all = round.take_part(usize::MAX);
+                Item::WriteBatch(write_batch) if self.fits(write_batch.bytes()) => {
+                    let all = write_batch.take_part(usize::MAX);
                     self.push_all(all);
                     true
                 }
-                Item::Round(_) if !self.is_empty() => return true,
-                Item::Round(round) => {
-                    let whole = FRAME_HEAD_BYTES + round.bytes() <= limits::ROUND_BYTES_MAX;
-                    let front = round.front_bytes();
+                Item::WriteBatch(_) if !self.is_empty() => return true,
+                Item::WriteBatch(write_batch) => {
+                    let whole = FRAME_HEAD_BYTES + write_batch.bytes() <= limits::ROUND_BYTES_MAX;
+                    let front = write_batch.front_bytes();
                     let max = limits::ROUND_BYTES_MAX.max(FRAME_HEAD_BYTES + front).min(self.room);
                     let part = match max.checked_sub(FRAME_HEAD_BYTES) {
-                        Some(room) if !whole || self.open.fresh => round.take_part(room),
+                        Some(room) if !whole || self.open.fresh => write_batch.take_part(room),
                         _ => Vec::new(),
                     };
                     let nothing = part.is_empty();
@@ -546,7 +546,7 @@ impl FrameFiller {
                 return !full;
             }
             match queue.take(order).expect("it was just there") {
-                Item::Round(round) => self.effects.push(Effect::Round(round.number)),
+                Item::WriteBatch(write_batch) => self.effects.push(Effect::WriteBatch(write_batch.number)),
                 Item::Checkpoint(draft) => self.effects.push(Effect::Checkpoint { order, draft }),
                 Item::Remove(group) => self.effects.push(Effect::Removed { order, group }),
             }
@@ -554,7 +554,8 @@ impl FrameFiller {
         true
     }
 
-    /// A round without records adds nothing to the builder, but the frame has to be written to report that round.
+    /// A write batch without records adds nothing to the builder, but the frame has to be written to report that write
+    /// batch.
     fn is_empty(&self) -> bool {
         self.builder.is_empty() && self.effects.is_empty()
     }

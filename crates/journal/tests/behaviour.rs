@@ -153,7 +153,7 @@ fn rounds_are_reported_in_order_and_at_most_two_are_under_way() {
     assert_eq!(host.pending.len(), limits::ROUNDS_IN_FLIGHT_MAX);
     host.complete(1);
     assert_eq!(host.persisted(), None, "the one before it is not durable");
-    assert_eq!((host.journal.durable_round(), host.journal.oldest_pending_since()), (0, Some(host.now)));
+    assert_eq!((host.journal.durable_write_batch(), host.journal.oldest_pending_since()), (0, Some(host.now)));
     host.complete(0);
     assert_eq!(host.persisted(), Some(2));
     assert_eq!(host.pending.len(), 1, "three queued rounds make one write");
@@ -481,13 +481,13 @@ fn a_full_disk_loses_nothing_and_goes_on_when_there_is_space() {
         assert!(index < 100, "never full");
     }
     assert_eq!(host.persisted(), Some(host.rounds), "the reserve took what was under way");
-    // Beyond the reserve: rounds wait, reads go on.
+    // Beyond the reserve: write batches wait, reads go on.
     for _ in 0..20 {
         index += 1;
         host.append(vec![entries(1, run_of(index, index, 4000))]);
         host.settle();
     }
-    assert_ne!(host.journal.durable_round(), host.rounds);
+    assert_ne!(host.journal.durable_write_batch(), host.rounds);
     assert_eq!(host.read(1, 2, index), Ok(run_of(2, index, 4000)));
     host.outputs.clear();
     for _ in 0..10 {
@@ -501,7 +501,7 @@ fn a_full_disk_loses_nothing_and_goes_on_when_there_is_space() {
         host.settle();
     }
     assert!(host.outputs.contains(&Output::DiskFull(false)));
-    assert_eq!(host.journal.durable_round(), host.rounds);
+    assert_eq!(host.journal.durable_write_batch(), host.rounds);
     let (mut host, _) = host.restart();
     assert_eq!(host.read(1, 2, index), Ok(run_of(2, index, 4000)));
 }

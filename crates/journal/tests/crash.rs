@@ -1,5 +1,5 @@
 //! Random work on a bad disk, crashes at random moments, and a model that knows what may be found afterwards:
-//! everything that was reported durable, nothing that was never appended, rounds as a whole and in order.
+//! everything that was reported durable, nothing that was never appended, write batches as a whole and in order.
 //!
 //! A failure prints its seed; `check(seed)` in a test of one line replays it.
 
@@ -43,9 +43,9 @@ struct Step {
     life: Option<Life>,
     /// Counts births, installs and removals: a checkpoint belongs to one epoch.
     epoch: u64,
-    /// The last round that touched the group.
+    /// The last write batch that touched the group.
     round: u64,
-    /// What that round brought, if this step is its doing.
+    /// What that write batch brought, if this step is its doing.
     append: Option<GroupAppend>,
 }
 
@@ -100,7 +100,7 @@ struct World {
     host: Host,
     random: SplitMix64,
     groups: BTreeMap<u64, Group>,
-    /// Rounds may be larger than segments, and then come back in part.
+    /// Write batches may be larger than segments, and then come back in part.
     splits: bool,
     reads: BTreeMap<u64, Expected>,
     next_read: u64,
@@ -305,7 +305,7 @@ impl World {
     fn observe(&mut self) {
         while let Some(output) = self.host.outputs.pop_front() {
             match output {
-                Output::Persisted { round } => {
+                Output::Persisted { write_batch: round } => {
                     for group in self.groups.values_mut() {
                         let done = |step: &Step| step.append.is_some() && step.round <= round;
                         let latest = group.steps.iter().rposition(done).unwrap_or(0);
@@ -410,7 +410,8 @@ fn file_of(group: &Group, index: u64, state: Bytes) -> Bytes {
     latest.map_or(state, |mark| mark.state.clone())
 }
 
-/// Finds the step of the group's history that was found, its checkpoint, and the rounds at which the group is as found.
+/// Finds the step of the group's history that was found, its checkpoint, and the write batches at which the group is as
+/// found.
 fn explain(
     id: u64,
     group: &Group,
@@ -470,7 +471,7 @@ fn explain(
     (step, mark, spans)
 }
 
-/// What a round that was split between two segments may leave.
+/// What a write batch that was split between two segments may leave.
 fn partly(step: &Step, next: &Step) -> Vec<Step> {
     let (Some(life), Some(append)) = (&step.life, &next.append) else { return Vec::new() };
     let part = |count: usize| {

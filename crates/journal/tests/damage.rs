@@ -37,7 +37,7 @@ fn round(host: &mut Host, index: u64, bytes: usize) {
     host.settle();
 }
 
-/// A small log, with what is found after each of its rounds.
+/// A small log, with what is found after each of its write batches.
 fn small_log(rounds: u64, bytes: usize) -> (Host, Vec<Found>) {
     let mut host = Host::started(SEGMENT);
     host.birth(1, 1);

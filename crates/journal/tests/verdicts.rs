@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use base::GroupId;
 use crc32c::{crc32c, crc32c_append};
-use journal::{FileId, GroupAppend, Output, Round};
+use journal::{FileId, GroupAppend, Output, WriteBatch};
 use wire::{Entry, HardState};
 
 const SEGMENT: u64 = 32 << 10;
@@ -18,8 +18,8 @@ const HARD_STATES: Range<u8> = 3..4;
 const ENTRIES: Range<u8> = 16..20;
 const REPLICAS: Range<u8> = 2..3;
 
-/// The log of these tests: the entries from 2 on, one in each round, over four segments. Each round says that the one
-/// before it was durable; nothing says so of the last.
+/// The log of these tests: the entries from 2 on, one in each write batch, over four segments. Each write batch says
+/// that the one before it was durable; nothing says so of the last.
 const LAST: u64 = 21;
 
 fn logged(index: u64) -> Entry {
@@ -99,7 +99,7 @@ fn edit(disk: &mut FakeDisk, sequence: u64, change: impl FnOnce(&mut Vec<u8>)) {
     disk.edit(FileId::Wal(sequence), change);
 }
 
-/// Changes the frame of the last round, or of one so many before it; then its checksums fit again.
+/// Changes the frame of the last write batch, or of one so many before it; then its checksums fit again.
 fn forge(disk: &mut FakeDisk, before_last: usize, kinds: Range<u8>, change: impl FnOnce(&mut [u8])) {
     edit(disk, 4, |content| {
         let frame = (4 - before_last) * BLOCK;
@@ -322,7 +322,7 @@ fn damaged_headers_and_those_of_other_versions() {
     );
 }
 
-/// Lengths and numbers that lie, in the last round and in the one before.
+/// Lengths and numbers that lie, in the last write batch and in the one before.
 #[test]
 fn frames_that_contradict_themselves() {
     check(
@@ -405,7 +405,7 @@ fn records_that_cannot_be() {
     );
 }
 
-/// The hard state of the last round.
+/// The hard state of the last write batch.
 fn vote(disk: &mut FakeDisk, term: u64, commit: u64) {
     forge(disk, 0, HARD_STATES, |record| {
         let payload = wire::encode(&HardState { term, commit, ..HardState::default() });
@@ -440,8 +440,8 @@ fn a_round_that_comes_twice_is_a_programmers_error() {
     host.birth(1, 1);
     host.append(vec![entries(1, vec![logged(2)])]);
     host.settle();
-    assert!(host.outputs.contains(&Output::Persisted { round: 1 }));
-    host.journal.append(Round { number: 1, groups: vec![entries(1, vec![logged(2)])] });
+    assert!(host.outputs.contains(&Output::Persisted { write_batch: 1 }));
+    host.journal.append(WriteBatch { number: 1, groups: vec![entries(1, vec![logged(2)])] });
 }
 
 #[test]

@@ -364,7 +364,7 @@ impl VirtualDisk {
         let mut random = SplitMix64::new(salt);
         let mut files: Vec<_> = self.files.iter().filter(|(_, file)| file.durable.len > 0).collect();
         let is_archived =
-            |id: &FileId| matches!(id, FileId::Archive { .. } | FileId::Compacted { .. } | FileId::Kept(_));
+            |id: &FileId| matches!(id, FileId::Archive { .. } | FileId::Compacted { .. } | FileId::Pinned(_));
         if files.iter().any(|(id, _)| is_archived(id)) && random.chance(500_000) {
             files.retain(|(id, _)| is_archived(id));
         }

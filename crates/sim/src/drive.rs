@@ -111,7 +111,7 @@ impl World {
 
     /// The only write to a kept segment is the note that it has been trimmed.
     fn check_trimmed(&mut self, node: NodeIx, op: &DiskOpKind) {
-        if let DiskOpKind::Write { file: file @ FileId::Kept(number), .. } = *op
+        if let DiskOpKind::Write { file: file @ FileId::Pinned(number), .. } = *op
             && let Ok(bytes) = self.nodes[node].disk.read(file, 0, usize::MAX)
             && let Some(index) = crate::check::erasure::entry_of_meta(&bytes, crate::engines::untagged(number).0)
         {

@@ -37,7 +37,7 @@ pub(crate) fn untagged(number: u64) -> (u64, EngineId) {
 /// A file of an engine as the disk calls it. Those of groups have one engine anyway.
 fn on_disk(file: &mut FileId, engine: EngineId) {
     if let FileId::Wal(number)
-    | FileId::Kept(number)
+    | FileId::Pinned(number)
     | FileId::Spare(number)
     | FileId::Witness(number)
     | FileId::Bookmark(number) = file
@@ -70,7 +70,7 @@ pub fn for_engine(done: DiskDone, engines: Engines, engine: EngineId) -> DiskDon
     let DiskDone::Listed(mut files) = done else { return done };
     files.retain_mut(|(file, _)| match file {
         FileId::Wal(number)
-        | FileId::Kept(number)
+        | FileId::Pinned(number)
         | FileId::Spare(number)
         | FileId::Witness(number)
         | FileId::Bookmark(number) => {

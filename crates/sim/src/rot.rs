@@ -29,7 +29,7 @@ type Batches = BTreeMap<(FileId, usize), Vec<u8>>;
 
 fn batches_on(disk: &VirtualDisk) -> Batches {
     let files =
-        disk.contents().filter(|(id, _)| matches!(id, FileId::Wal(_) | FileId::Kept(_) | FileId::Archive { .. }));
+        disk.contents().filter(|(id, _)| matches!(id, FileId::Wal(_) | FileId::Pinned(_) | FileId::Archive { .. }));
     let mut batches = Batches::new();
     for (file, bytes) in files {
         for at in 0..bytes.len() {
@@ -67,7 +67,7 @@ impl World {
                     continue;
                 }
                 let is_in_wal =
-                    matches!(file, FileId::Wal(number) | FileId::Kept(number) if wal.contains(&FileId::Wal(number)));
+                    matches!(file, FileId::Wal(number) | FileId::Pinned(number) if wal.contains(&FileId::Wal(number)));
                 // A batch's own checksum covers it from byte 21 on.
                 let first = if is_in_wal { at + 21 } else { at - 32 };
                 node.disk.spoil(file, first + draw(3) as usize % (at + batch.len() - first));

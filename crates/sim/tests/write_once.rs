@@ -101,7 +101,7 @@ fn a_topic_at_its_retention_limit_is_written_once_into_the_files_that_it_frees()
     let ops = produce(&mut node, 400);
     let written = written_per_byte(&ops, 400);
     assert!(written < 1.1, "{written}");
-    let recycled = ops.iter().filter(|op| matches!(op, DiskOpKind::Rename { from: FileId::Kept(_), .. })).count();
+    let recycled = ops.iter().filter(|op| matches!(op, DiskOpKind::Rename { from: FileId::Pinned(_), .. })).count();
     let made = ops.iter().filter(|op| matches!(op, DiskOpKind::Allocate { .. })).count();
     assert!(recycled >= 30 && made <= 1, "{recycled} recycled, {made} made");
 }
@@ -115,7 +115,7 @@ fn the_scrubber_finds_damage_that_no_consumer_reads() {
     node.disk.complete(OpId(0));
     assert_eq!(node.warnings, [""; 0]);
     let ops = produce(&mut node, 40);
-    assert!(ops.contains(&DiskOpKind::Link { from: FileId::Wal(1), to: FileId::Kept(1) }));
+    assert!(ops.contains(&DiskOpKind::Link { from: FileId::Wal(1), to: FileId::Pinned(1) }));
     node.pass(10_000);
     assert!(matches!(&node.warnings[..], [warning] if warning.contains("are lost")), "{:?}", node.warnings);
 }
@@ -124,8 +124,9 @@ fn the_scrubber_finds_damage_that_no_consumer_reads() {
 fn scrubbed_within(node: &mut LoneNode, ms: u64) -> Vec<u64> {
     node.disk_ops.clear();
     node.pass(ms);
-    let pinned =
-        |op: &DiskOpKind| if let DiskOpKind::ReadRecords { file: FileId::Kept(n), .. } = op { Some(*n) } else { None };
+    let pinned = |op: &DiskOpKind| {
+        if let DiskOpKind::ReadRecords { file: FileId::Pinned(n), .. } = op { Some(*n) } else { None }
+    };
     node.disk_ops.iter().filter_map(pinned).collect()
 }
 

@@ -11,7 +11,7 @@ use journal::{BLOCK_BYTES, DiskOpKind, Extent, FileId, salvage};
 
 use super::{Mending, Next, Step};
 use crate::Outline;
-use crate::segment::{Builder, HEAD_BYTES, Parsed, parse};
+use crate::archive_file::{Builder, HEAD_BYTES, Parsed, parse};
 
 const PIECE_BYTES: usize = 1 << 20;
 const RECORDS_DAMAGED: &str = "its records are damaged too";
@@ -30,13 +30,13 @@ pub(crate) struct Scan {
 
 impl Scan {
     pub(super) fn begin(mending: &Mending, terms: Vec<(u64, u64)>) -> Next {
-        let segment = &mending.segment;
-        let unread = match &segment.kept {
-            Some(shares) => shares.iter().rev().map(|it| (FileId::Kept(it.segment), BLOCK_BYTES..it.end)).collect(),
-            None => vec![(mending.file(), HEAD_BYTES..segment.index_at)],
+        let archive_file = &mending.archive_file;
+        let unread = match &archive_file.shares {
+            Some(shares) => shares.iter().rev().map(|it| (FileId::Pinned(it.segment), BLOCK_BYTES..it.end)).collect(),
+            None => vec![(mending.file(), HEAD_BYTES..archive_file.index_at)],
         };
-        let begins = (segment.first, segment.base_offset);
-        let builder = match segment.number {
+        let begins = (archive_file.first, archive_file.base_offset);
+        let builder = match archive_file.number {
             Some(number) => Builder::compacted(mending.group, mending.replica, begins, number),
             None => Builder::new(mending.group, mending.replica, begins, Bytes::new()),
         };
@@ -59,7 +59,7 @@ impl Scan {
             return Err("a file is too short");
         }
         let (file, unread) = self.unread.last_mut().expect("a file was read");
-        if let FileId::Kept(number) = *file {
+        if let FileId::Pinned(number) = *file {
             let found = salvage(&data, number, unread.clone());
             unread.start = found.next;
             let is_committed = |entry: &wire::Entry| {
@@ -68,10 +68,10 @@ impl Scan {
             for (_, entry, extent) in
                 found.entries.iter().filter(|(group, entry, _)| *group == mending.group && is_committed(entry))
             {
-                let position = entry.index.saturating_sub(mending.segment.first) as usize;
+                let position = entry.index.saturating_sub(mending.archive_file.first) as usize;
                 self.pinned.truncate(position);
                 if position == self.pinned.len()
-                    && (mending.segment.first..=mending.segment.last).contains(&entry.index)
+                    && (mending.archive_file.first..=mending.archive_file.last).contains(&entry.index)
                 {
                     self.pinned.push((Outline::of(entry), *extent));
                 }
@@ -100,9 +100,10 @@ impl Scan {
             }
         }
         let index = builder.index();
-        let (offset, len) = mending.segment.index_range();
-        let facts = |it: &crate::Segment| (it.last, it.next_offset, it.max_timestamp, it.batch_bytes, it.kept.clone());
-        if facts(&builder.segment) != facts(&mending.segment) || index.len() != len {
+        let (offset, len) = mending.archive_file.index_range();
+        let facts =
+            |it: &crate::ArchiveFile| (it.last, it.next_offset, it.max_timestamp, it.batch_bytes, it.shares.clone());
+        if facts(&builder.archive_file) != facts(&mending.archive_file) || index.len() != len {
             return Err(RECORDS_DAMAGED);
         }
         Ok((Step::Writing, DiskOpKind::Patch { file: mending.file(), offset, data: index.into() }))

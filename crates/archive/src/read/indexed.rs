@@ -1,4 +1,5 @@
-//! Reads the entries of an indexed segment from the kept segments of the log, one stretch of slots after the other.
+//! The entries of an indexed file lie in pinned WAL segments, among those of other groups. This module reads them, and
+//! combines slots that lie close together into one disk read.
 
 use std::ops::Range;
 
@@ -11,8 +12,8 @@ use wire::Entry;
 
 use super::{Damage, LostRecords, Reading};
 use crate::Flaw;
+use crate::archive_file::Slot;
 use crate::outline::header_of;
-use crate::segment::Slot;
 
 /// How far a read has come.
 #[derive(Debug, Default)]
@@ -56,7 +57,7 @@ impl Reading {
         self.progress.stretch = first..end;
         let check = segment_check(segment, spans(&slots[first..end]).collect());
         DiskOpKind::ReadRecords {
-            file: FileId::Kept(segment),
+            file: FileId::Pinned(segment),
             offset: bytes.start,
             len: (bytes.end - bytes.start) as usize,
             check,
@@ -67,7 +68,7 @@ impl Reading {
     pub(super) fn take_stretch(&mut self, slots: &[Slot<Extent>], data: &Bytes) -> Result<Option<Vec<Entry>>, Damage> {
         let stretch = self.progress.stretch.clone();
         for (at, span) in stretch.clone().zip(spans(&slots[stretch.clone()])) {
-            let next = slots.get(at + 1).map_or(self.segment.next_offset, |next| next.base_offset);
+            let next = slots.get(at + 1).map_or(self.archive_file.next_offset, |next| next.base_offset);
             match self.take_slot(&slots[at], next, data.slice_ref(data.get(span).unwrap_or_default())) {
                 Ok(true) => {}
                 Err(damage) if self.progress.entries.is_empty() => return Err(damage),
@@ -81,11 +82,11 @@ impl Reading {
 
     /// Takes the wanted entries of a slot whose records end before offset `next`. Returns whether more are wanted.
     fn take_slot(&mut self, slot: &Slot<Extent>, next: i64, mut records: Bytes) -> Result<bool, Damage> {
-        let mut lost = LostRecords { first: slot.base_offset, next, segment_end: self.segment.next_offset };
+        let mut lost = LostRecords { first: slot.base_offset, next, segment_end: self.archive_file.next_offset };
         for index in slot.index.. {
             let Some(entry) = take_entry(&mut records, slot.at.segment, (self.range.group, index), self.verified)
             else {
-                let (file, at) = (FileId::Kept(slot.at.segment), slot.at.range().end - records.len() as u64);
+                let (file, at) = (FileId::Pinned(slot.at.segment), slot.at.range().end - records.len() as u64);
                 return Err(Damage {
                     file,
                     at,
@@ -113,8 +114,8 @@ impl Reading {
 
     fn finish(&mut self) -> Result<Option<Vec<Entry>>, Damage> {
         if self.progress.entries.is_empty() && !matches!(self.range.seek, Some(Seek::Timestamp(..))) {
-            let (reason, lost) = ("it does not hold what its index says", LostRecords::all_of(&self.segment));
-            return Err(Damage { file: self.file, at: self.segment.index_at, reason, lost, flaw: None });
+            let (reason, lost) = ("it does not hold what its index says", LostRecords::all_of(&self.archive_file));
+            return Err(Damage { file: self.file, at: self.archive_file.index_at, reason, lost, flaw: None });
         }
         Ok(Some(std::mem::take(&mut self.progress.entries)))
     }

@@ -19,7 +19,7 @@ pub(crate) struct DiskWatch {
 impl DiskWatch {
     /// To be asked at each tick.
     pub fn is_stuck(&mut self, journal: &Journal, patience: Millis, now: Mono) -> bool {
-        self.look(journal.durable_round(), journal.oldest_pending_since(), patience, now)
+        self.look(journal.durable_write_batch(), journal.oldest_pending_since(), patience, now)
     }
 
     fn look(&mut self, durable: u64, pending: Option<Mono>, patience: Millis, now: Mono) -> bool {

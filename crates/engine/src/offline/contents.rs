@@ -66,7 +66,7 @@ pub fn contents(segment_bytes: u64, hands: Vec<Hands<'_>>) -> Result<Contents, O
             Err(error) => (None, Some(error.to_string())),
         };
         let mut kept_bytes = BTreeMap::new();
-        for share in journal.segments(found.group).iter().flat_map(archive::Segment::shares) {
+        for share in journal.archive_files(found.group).iter().flat_map(archive::ArchiveFile::shares) {
             *kept_bytes.entry(share.segment).or_default() += share.bytes;
         }
         replicas.push(Replica { found, entry_bytes, kept_bytes, offsets, problem });
@@ -82,13 +82,13 @@ pub fn archived_entries(
     segment_bytes: u64,
     hands: Vec<Hands<'_>>,
     of: Option<GroupId>,
-    mut take: impl FnMut((GroupId, ReplicaId), &archive::Segment, Entry),
+    mut take: impl FnMut((GroupId, ReplicaId), &archive::ArchiveFile, Entry),
 ) -> Result<(), OfflineError> {
     let mut journals = Journals::open(segment_bytes, hands)?;
     let groups: Vec<_> = journals.groups().iter().map(|found| (found.group, found.replica)).collect();
     for (group, replica) in groups.into_iter().filter(|(group, _)| of.is_none_or(|of| of == *group)) {
         let journal = journals.of(group);
-        for segment in journal.segments(group) {
+        for segment in journal.archive_files(group) {
             let mut next = segment.first;
             while next <= segment.last {
                 for entry in journal.read(group, next, segment.last)? {

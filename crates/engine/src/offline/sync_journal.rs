@@ -8,7 +8,7 @@ use base::{GroupId, Mono, ReplicaId};
 use bytes::Bytes;
 use journal::{
     Checkpoint, DiskDone, DiskError, DiskOpKind, FileId, GroupAppend, Journal, JournalConfig, Output, RecoveredGroup,
-    Round,
+    WriteBatch,
 };
 use wire::Entry;
 
@@ -100,8 +100,8 @@ impl<'a> SyncJournal<'a> {
     }
 
     /// The segments of a group in the archive.
-    pub fn segments(&self, group: GroupId) -> Vec<archive::Segment> {
-        self.archive.segments(group).to_vec()
+    pub fn archive_files(&self, group: GroupId) -> Vec<archive::ArchiveFile> {
+        self.archive.files(group).to_vec()
     }
 
     /// Reads entries of the archive.
@@ -116,7 +116,7 @@ impl<'a> SyncJournal<'a> {
         group: GroupId,
         mut take: impl FnMut(&[Entry], bool) -> Result<(), OfflineError>,
     ) -> Result<(), OfflineError> {
-        let segments = self.segments(group);
+        let segments = self.archive_files(group);
         let Some(last) = segments.iter().rfind(|it| it.is_compacted()).map(|it| it.last) else { return Ok(()) };
         let mut next = segments[0].first;
         while next <= last {
@@ -133,8 +133,8 @@ impl<'a> SyncJournal<'a> {
         from: &mut SyncJournal<'_>,
         group: GroupId,
         replica: ReplicaId,
-    ) -> Result<Vec<archive::Segment>, OfflineError> {
-        let base_offset = from.archive.segments(group).first().map_or(0, |segment| segment.base_offset);
+    ) -> Result<Vec<archive::ArchiveFile>, OfflineError> {
+        let base_offset = from.archive.files(group).first().map_or(0, |segment| segment.base_offset);
         self.archive.begin_draft(group, replica, base_offset, Cuts { bytes: WAL_SEGMENT_BYTES, time: None });
         from.read_compacted(group, |entries, last| {
             self.archive.add_to_draft(group, entries, last);
@@ -197,7 +197,7 @@ impl<'a> SyncJournal<'a> {
     /// Entries from `low` on, at least one, at most up to `high`.
     pub fn read(&mut self, group: GroupId, low: u64, high: u64) -> Result<Vec<Entry>, OfflineError> {
         if let Some(first) =
-            self.journal.first_index(group).filter(|first| low < *first && !self.archive.segments(group).is_empty())
+            self.journal.first_index(group).filter(|first| low < *first && !self.archive.files(group).is_empty())
         {
             return self.read_archive(group, low, high.min(first - 1));
         }
@@ -233,7 +233,7 @@ impl<'a> SyncJournal<'a> {
 
     pub fn append(&mut self, append: GroupAppend) -> Result<(), OfflineError> {
         self.round += 1;
-        self.journal.append(Round { number: self.round, groups: vec![append] });
+        self.journal.append(WriteBatch { number: self.round, groups: vec![append] });
         self.run().map(drop)
     }
 
@@ -242,7 +242,7 @@ impl<'a> SyncJournal<'a> {
             self.journal.tick(Mono(0).plus(base::Millis(tick * DURABLE_MARK_IDLE.0)));
             self.run()?;
         }
-        match self.journal.durable_round() == self.round {
+        match self.journal.durable_write_batch() == self.round {
             true => Ok(()),
             false => Err(OfflineError::group(GroupId::META, "the new journal is not durable")),
         }

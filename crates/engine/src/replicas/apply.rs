@@ -50,10 +50,10 @@ impl Replicas {
         }
         // An entry of a newer term at or below a waiter's place means that the waiter's entry is gone.
         if replica.waiters.first_key_value().is_some_and(|(_, waiter)| waiter.term < entry.term) {
-            let (lost, kept): (BTreeMap<_, _>, _) =
+            let (lost, waiting): (BTreeMap<_, _>, _) =
                 std::mem::take(&mut replica.waiters).into_iter().partition(|(_, waiter)| waiter.term < entry.term);
             mark(Mark::WaiterLostToNewerTerm);
-            replica.waiters = kept;
+            replica.waiters = waiting;
             answers.extend(lost.iter().map(|(index, waiter)| settle(*index, &entry, waiter, result, log_start_offset)));
         }
         let begins_term = entry.kind == EntryKind::Noop && replica.role == Role::Leader && replica.term == entry.term;
@@ -63,19 +63,19 @@ impl Replicas {
 
 /// The answer for the request that waits for the entry at `index`, now that `entry` is applied.
 fn settle(index: u64, entry: &Entry, waiter: &Waiter, result: Option<&CommandResult>, log_start_offset: i64) -> Answer {
-    let kept = index == entry.index && waiter.term == entry.term || planted(Plant::ReplacedEntryAnswered);
+    let is_same_entry = index == entry.index && waiter.term == entry.term || planted(Plant::ReplacedEntryAnswered);
     let lost = |what: &str| -> Outcome {
         Err(error(ErrorCode::LeaderChanged, format!("leadership changed before the {what} committed")))
     };
     match waiter.what {
         Awaited::Command(origin) => match result {
-            Some(result) if kept => (origin, Ok(Reply::Command { index, result: result.clone() })),
+            Some(result) if is_same_entry => (origin, Ok(Reply::Command { index, result: result.clone() })),
             _ => (origin, lost("command was")),
         },
-        Awaited::Produced(PendingProduce { origin, base_offset }) if kept => {
+        Awaited::Produced(PendingProduce { origin, base_offset }) if is_same_entry => {
             (origin, Ok(Reply::Produced { base_offset, log_start_offset }))
         }
-        Awaited::Deleted(origin) if kept => (origin, Ok(Reply::RecordsDeleted { log_start_offset })),
+        Awaited::Deleted(origin) if is_same_entry => (origin, Ok(Reply::RecordsDeleted { log_start_offset })),
         Awaited::Deleted(origin) => (origin, lost("deletion was")),
         Awaited::Produced(produce) => (produce.origin, lost("records were")),
     }

@@ -1,8 +1,9 @@
-//! What has left the log of a partition, and what its checkpoint says of it.
+//! Entries that have left the WAL are not replayed at a start. So a partition's checkpoint has the state that they
+//! produced, and lists the archive files that hold them.
 //!
 //! ```text
 //!  deleted   compacted            archive                        log
-//!          | segment   | origin | segment | segment | archived | entries ...
+//!          | file      | origin | file    | file    | archived | entries ...
 //! ```
 
 use archive::Outline;
@@ -31,12 +32,12 @@ struct Snapshot {
     compacted: Option<Compacted>,
 }
 
-/// What the entries that are kept stand on.
+/// The partition's state before its oldest retained entry.
 #[derive(Clone, Debug, Encode, Decode)]
 pub(crate) struct Origin {
     #[n(0)]
     pub meta: SnapshotMeta,
-    /// Offset of the first record that is kept.
+    /// Offset of the first record that is retained.
     #[n(1)]
     pub offset: i64,
     /// The partition at that index, for replicas that begin there. Empty at the partition's birth.
@@ -72,7 +73,7 @@ struct PartitionCheckpoint {
     #[n(2)]
     terms: Vec<(u64, u64)>,
     #[n(3)]
-    segments: Vec<archive::Segment>,
+    files: Vec<archive::ArchiveFile>,
 }
 
 /// A partition as of the last entry that has left its log.
@@ -179,20 +180,20 @@ impl Archived {
         self.begin_behind(&state, Compacted { first_offset: compacted.first_offset.max(offset), ..compacted })
     }
 
-    /// The checkpoint that says so, with the segments that are kept.
-    pub fn checkpoint(&self, segments: Vec<archive::Segment>) -> Bytes {
+    /// Encodes this state as a checkpoint that lists the retained archive files.
+    pub fn checkpoint(&self, files: Vec<archive::ArchiveFile>) -> Bytes {
         let (last, origin, terms) = (self.as_snapshot(), self.origin.clone(), self.terms.clone());
-        wire::encode(&PartitionCheckpoint { last, origin, terms, segments })
+        wire::encode(&PartitionCheckpoint { last, origin, terms, files })
     }
 
     /// Reads a checkpoint.
     ///
     /// # Errors
     /// If it cannot be read.
-    pub fn read(checkpoint: &Bytes) -> Result<(Archived, Vec<archive::Segment>), WireError> {
-        let PartitionCheckpoint { last, origin, terms, segments } = wire::decode(checkpoint)?;
+    pub fn read(checkpoint: &Bytes) -> Result<(Archived, Vec<archive::ArchiveFile>), WireError> {
+        let PartitionCheckpoint { last, origin, terms, files } = wire::decode(checkpoint)?;
         let partition = Partition::restore(last.partition, origin.offset);
-        Ok((Archived { origin, meta: last.meta, terms, basis: last.basis, partition }, segments))
+        Ok((Archived { origin, meta: last.meta, terms, basis: last.basis, partition }, files))
     }
 
     /// The log with its archived part.
@@ -223,14 +224,14 @@ pub(crate) fn compacted_in(state: &[u8]) -> Option<Compacted> {
     wire::decode::<Snapshot>(state).ok()?.compacted
 }
 
-/// The checkpoint of a replica that begins with a partition's `state`, and has these compacted segments.
+/// The checkpoint of a replica that begins with a partition's `state`, and has these compacted files.
 ///
 /// # Errors
 /// If it cannot be read.
-pub(crate) fn checkpoint_from(state: &Bytes, segments: &[archive::Segment]) -> Result<Bytes, WireError> {
+pub(crate) fn checkpoint_from(state: &Bytes, files: &[archive::ArchiveFile]) -> Result<Bytes, WireError> {
     let last = wire::decode::<Snapshot>(state)?;
     let origin = last.origin(state.clone());
-    Ok(wire::encode(&PartitionCheckpoint { last, origin, terms: Vec::new(), segments: segments.to_vec() }))
+    Ok(wire::encode(&PartitionCheckpoint { last, origin, terms: Vec::new(), files: files.to_vec() }))
 }
 
 /// The partition in a `state`.

@@ -1,4 +1,5 @@
-//! Checkpoints of `__meta`: taken behind the applier, and loaded at the start.
+//! The log of `__meta` would grow for ever without checkpoints. This module takes them as entries are applied, and
+//! loads the latest one at a start.
 
 use std::collections::VecDeque;
 
@@ -29,12 +30,12 @@ pub(crate) struct Checkpoints {
     /// Bytes and entries applied since.
     bytes: u64,
     entries: u64,
-    /// Sizes of the last entries applied, as many as are kept behind a checkpoint.
+    /// Sizes of the last entries applied, as many as are retained behind a checkpoint.
     recent: VecDeque<u64>,
     recent_bytes: u64,
     /// Bytes of the last one.
     size: u64,
-    /// The one whose state is being encoded, and the first entry that is kept behind it.
+    /// The one whose state is being encoded, and the first entry that is retained behind it.
     encoding: Option<(SnapshotMeta, u64)>,
     /// The one that is being written.
     writing: Option<(SnapshotMeta, u64)>,
@@ -95,7 +96,7 @@ impl Checkpoints {
         self.served = Some(now);
     }
 
-    /// The first entry that is kept behind a checkpoint at `index`.
+    /// The first entry that is retained behind a checkpoint at `index`.
     fn keep_from(&self, index: u64) -> u64 {
         (index + 1).saturating_sub(self.recent.len() as u64).max(1)
     }
@@ -129,7 +130,7 @@ impl Replicas {
         if group.applied != self.metadata.applied {
             return;
         }
-        mark_if(Mark::CheckpointWithRound, || !group.rounds.is_empty());
+        mark_if(Mark::CheckpointWithRound, || !group.write_batches.is_empty());
         let index = group.applied + u64::from(planted(Plant::CheckpointIndexTooHigh));
         let meta = SnapshotMeta { index, term: group.applied_term, membership: group.membership.clone() };
         let keep_from = freeing.unwrap_or_else(|| self.checkpoints.keep_from(meta.index));
@@ -144,9 +145,9 @@ impl Replicas {
         self.tell(News::Effect(Effect::Work(Work::Encode { index, state })));
     }
 
-    /// The first entry to be kept behind a checkpoint that is taken so that the log can give back space: of those that are
-    /// usually kept, only what a reachable follower lacks. `None` if that frees nothing, or less than the checkpoint takes.
-    /// A sweep of deleted data needs the checkpoint whatever it takes.
+    /// The first entry to be retained behind a checkpoint that is taken so that the log can give back space: of those
+    /// that are usually retained, only what a reachable follower lacks. `None` if that frees nothing, or less than the
+    /// checkpoint takes. A sweep of deleted data needs the checkpoint whatever it takes.
     fn keep_from_to_free_space(&self, peers: &Peers, now: Mono) -> Option<u64> {
         let swept =
             self.upkeep.sweep.meta_through().filter(|last| self.journal.first_index(GroupId::META) <= Some(*last));
@@ -201,7 +202,7 @@ impl Replicas {
         }
         if size > max {
             // What makes it grow is refused long before. If it came about all the same, ending every node would not help:
-            // without a checkpoint the log is kept, and what is deleted makes the state smaller.
+            // without a checkpoint the log is retained, and what is deleted makes the state smaller.
             return self.warn(format!(
                 "the cluster's state has {size} bytes, but a checkpoint holds at most {max}: no checkpoint is \
                  written, and the log keeps growing. Delete topics, VMs or keys"

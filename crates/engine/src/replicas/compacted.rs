@@ -1,4 +1,5 @@
-//! How far a replica is compacted, and when the next round is due.
+//! A compaction pass rewrites all compacted records, so it must not run too often. This module records how far a
+//! replica is compacted, and decides when the next pass is due.
 
 use base::Wall;
 use minicbor::{Decode, Encode};
@@ -8,10 +9,11 @@ use stream::topic::Compaction;
 use super::spans::Span;
 use crate::limits::TOMBSTONE_HORIZONS_MAX;
 
-/// What belongs to the compacted segments of a replica, and goes with them to another one.
+/// What belongs to the compacted files of a replica, and goes with them to another one.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub(crate) struct Compacted {
-    /// Names the round that made them: its time, and more than that of the round before.
+    /// Identifies the compaction pass that made them. It is the time of that pass, and always exceeds the previous
+    /// value.
     #[n(0)]
     pub round: i64,
     /// Records below this offset are deleted.
@@ -42,12 +44,12 @@ impl Compacted {
         expired.last().map_or(self.expired_below, |(offset, _)| *offset)
     }
 
-    /// What it is after another round.
+    /// The state after another compaction pass.
     pub fn after(mut self, cleaning: &Cleaning, dirty: Option<Span>, wall: Wall) -> Compacted {
         let (plan, dirty_from) = (cleaning.plan(), cleaning.below());
         self.horizons.retain(|(offset, _)| *offset > plan.expired_below);
         if cleaning.leaves_expiring() {
-            // Without room for another one, the tombstones of the last round wait for these.
+            // Without room for another one, the tombstones of the last compaction pass wait for these.
             self.horizons.truncate(TOMBSTONE_HORIZONS_MAX - 1);
             self.horizons.push((dirty_from, wall.0));
         }
@@ -61,7 +63,8 @@ pub(super) fn timestamp_max(rules: &Compaction, wall: Wall) -> i64 {
     if rules.lag_min_ms == 0 { i64::MAX } else { wall.0.saturating_sub_unsigned(rules.lag_min_ms) }
 }
 
-/// Whether dirty records, which are decided and come oldest first, are worth a round beside so many clean bytes.
+/// Whether dirty records, which are decided and come oldest first, are worth a compaction pass beside so many clean
+/// bytes.
 pub(super) fn is_due(rules: &Compaction, dirty: &[Span], clean_bytes: u64, segment_bytes: u64, wall: Wall) -> bool {
     let latest = timestamp_max(rules, wall);
     let Some(oldest) = dirty.first().map(|span| span.first_timestamp).filter(|it| *it <= latest) else { return false };

@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     const OF_ARCHIVE: OpId = OpId(archive::FIRST_OP);
-    const READ: DiskOpKind = DiskOpKind::Read { file: FileId::Kept(1), offset: 96, len: 100_000 };
+    const READ: DiskOpKind = DiskOpKind::Read { file: FileId::Pinned(1), offset: 96, len: 100_000 };
 
     /// Runs an operation on a file of sevens. `fails` gets the number of the attempt and the bytes that it reads.
     fn run(id: OpId, mut kind: DiskOpKind, fails: impl Fn(u64, std::ops::Range<u64>) -> Option<DiskError>) -> Outcome {
@@ -175,7 +175,7 @@ mod tests {
             run(OpId(1), READ, |attempt, _| (attempt < 99).then(|| DiskError::Exhausted("EMFILE".into()))),
             sound
         );
-        let remove = DiskOpKind::Remove { file: FileId::Kept(1) };
+        let remove = DiskOpKind::Remove { file: FileId::Pinned(1) };
         assert!(run(OF_ARCHIVE, remove.clone(), |attempt, _| (attempt < 99).then_some(DiskError::Full)).is_ok());
         assert_eq!(run(OF_ARCHIVE, remove, |attempt, _| (attempt == 0).then(eio)), Err(eio()));
     }

@@ -59,9 +59,9 @@ pub(crate) struct Retry {
     pub last_offset: i64,
 }
 
-/// A round of the journal that holds entries of a replica, and is not durable yet.
+/// A write batch of the journal that holds entries of a replica, and is not durable yet.
 #[derive(Clone, Copy)]
-pub(crate) struct InFlightRound {
+pub(crate) struct InFlightWriteBatch {
     pub number: u64,
     pub last_index: u64,
 }
@@ -87,7 +87,7 @@ pub(crate) struct Group {
     pub waiters: BTreeMap<u64, Waiter>,
     /// Requests with acks=1, by the index that must be durable here before they are answered.
     pub unsynced: BTreeMap<u64, PendingProduce>,
-    pub rounds: VecDeque<InFlightRound>,
+    pub write_batches: VecDeque<InFlightWriteBatch>,
     pub repeats: Vec<Retry>,
     pub stats: GroupStats,
 }
@@ -108,7 +108,7 @@ impl Group {
             led_since: None,
             waiters: BTreeMap::new(),
             unsynced: BTreeMap::new(),
-            rounds: VecDeque::new(),
+            write_batches: VecDeque::new(),
             repeats: Vec::new(),
             stats: GroupStats::default(),
         }

@@ -1,4 +1,5 @@
-//! What the journal reports, and the reads that are under way in it.
+//! The journal works for all replicas, and answers later. This module remembers who waits for each read, and passes the
+//! journal's outputs to the replicas that they concern.
 
 use std::collections::BTreeMap;
 
@@ -174,7 +175,7 @@ impl Replicas {
                 self.archive.await_groups(self.recovered.keys().copied());
                 self.tell(News::Recovered(meta));
             }
-            Output::Persisted { round } => self.persisted(round, now),
+            Output::Persisted { write_batch } => self.persisted(write_batch, now),
             Output::Read { token, result, verified } => self.log_was_read(token, result, verified),
             Output::Retired { segment, bytes } => self.archive.retired(segment, bytes),
             Output::CheckpointDone { group, index } => self.checkpoint_done(group, index, now),
@@ -189,27 +190,30 @@ impl Replicas {
         true
     }
 
-    /// All rounds up to `round` are durable: tells Raft, and answers the produce requests with acks=1.
-    fn persisted(&mut self, round: u64, now: Now) {
-        assert!(round < self.next_round, "round {round} is durable, so it must have been appended");
-        self.stats.rounds_persisted(round, now.mono);
-        self.raft.persisted(round);
+    /// Tells Raft that all write batches up to this one are durable, and answers the produce requests with acks=1.
+    fn persisted(&mut self, write_batch: u64, now: Now) {
+        assert!(
+            write_batch < self.next_write_batch,
+            "write batch {write_batch} is durable, so it must have been appended"
+        );
+        self.stats.write_batches_persisted(write_batch, now.mono);
+        self.raft.persisted(write_batch);
         let mut synced = Vec::new();
         self.appending.retain(|id| {
             let Some(group) = self.groups.get_mut(id) else { return false };
             let mut durable_index = 0;
-            while let Some(oldest) = group.rounds.front().copied()
-                && oldest.number <= round
+            while let Some(oldest) = group.write_batches.front().copied()
+                && oldest.number <= write_batch
             {
                 durable_index = oldest.last_index;
-                group.rounds.pop_front();
+                group.write_batches.pop_front();
             }
             while let Some(oldest) = group.unsynced.first_entry()
                 && *oldest.key() <= durable_index
             {
                 synced.push(oldest.remove());
             }
-            !group.rounds.is_empty()
+            !group.write_batches.is_empty()
         });
         for produce in synced {
             self.answer_produced(produce);

@@ -1,4 +1,4 @@
-//! How replicas come to be here, and how they go.
+//! The tables of `__meta` say which replicas belong here. This module creates and removes replicas to match them.
 
 use base::simulation::{Mark, Plant, mark_if, planted};
 use base::{GroupId, NodeId, Now, ReplicaId};
@@ -170,7 +170,7 @@ impl Replicas {
         self.stop_pulling(group);
         self.stop_coordinating(group);
         if let Some(entry) = self.groups.remove(&group) {
-            mark_if(Mark::ReplicaRemovedWithRound, || !entry.rounds.is_empty());
+            mark_if(Mark::ReplicaRemovedWithRound, || !entry.write_batches.is_empty());
             self.abandon(entry, "the partition was deleted");
             self.raft.remove(group);
         }

@@ -1,7 +1,7 @@
-//! The replicas that this node holds: their Raft groups, the journal that they share, the applier and the checkpoints.
+//! Runs the replicas of one core. Their Raft groups share a journal and an archive, so one type drives them all.
 //!
-//! Calls bring in what happened. What follows for the rest of the node comes out as [`News`], in order, and is to be taken
-//! after each call; entries are applied one at a time, so that whatever waits for one sees the state right behind it.
+//! Each call reports an event. The caller then takes the resulting [`News`], in order. Entries are applied one at a
+//! time, so that a request which waits for an entry sees the state right after it.
 
 mod apply;
 mod archived;
@@ -68,22 +68,22 @@ pub(crate) type Answer = (Origin, Outcome);
 
 /// What the rest of the node has to know or to do.
 pub(crate) enum News {
-    /// To be carried out as it is.
+    /// The driver carries this out unchanged.
     Effect(Effect),
     Answer(Answer),
     /// Messages of Raft; where their addressees live is known elsewhere.
     Messages(Vec<Outgoing>),
-    /// On the bulk channel.
+    /// A message goes to this node on the bulk channel.
     Tell(NodeId, PeerMessage),
     Role(RoleNews),
     /// The members of a group have changed.
     Members,
     Applied(Applied),
-    /// Raft answered a round of reads, or dropped it.
+    /// Raft has answered or dropped a read round.
     ReadPoint(ReadState),
     /// The journal was read; this is what it holds of `__meta`.
     Recovered(Option<RecoveredGroup>),
-    /// The whole state of `__meta` is another; these were the members before.
+    /// The whole state of `__meta` was replaced.
     MetaReplaced {
         members_before: imbl::OrdMap<NodeId, NodeRecord>,
     },
@@ -127,7 +127,7 @@ impl News {
     }
 }
 
-/// A replica's role or term is another.
+/// A replica's role or term has changed.
 pub(crate) struct RoleNews {
     pub change: RoleChange,
     pub replica: ReplicaId,
@@ -139,10 +139,10 @@ pub(crate) struct RoleNews {
 pub(crate) struct Applied {
     pub group: GroupId,
     pub entry: Entry,
-    /// Of a command of `__meta`.
+    /// The result, if the entry is a command of `__meta`.
     pub command: Option<AppliedCommand>,
     pub answers: Vec<Answer>,
-    /// It is this leader's own first one.
+    /// The entry is the first of this leader's term.
     pub begins_term: bool,
 }
 
@@ -153,15 +153,15 @@ pub(crate) struct AppliedCommand {
     pub members_before: imbl::OrdMap<NodeId, NodeRecord>,
 }
 
-/// See the module.
+/// The replicas of one core, and the storage that they share.
 pub(crate) struct Replicas {
-    /// As it was at the start.
+    /// The configuration at the start.
     config: CoreConfig,
     pub journal: Journal,
     pub archive: Archive,
     upkeep: Upkeep,
     pub raft: MultiRaft,
-    next_round: u64,
+    next_write_batch: u64,
     /// Groups with entries that are not durable yet.
     appending: BTreeSet<GroupId>,
     pub pacing: Pacing,
@@ -169,7 +169,7 @@ pub(crate) struct Replicas {
     pub groups: BTreeMap<GroupId, Group>,
     /// The state of `__meta`.
     pub metadata: Tables,
-    /// The partitions that have a replica on this node, in any engine.
+    /// The partitions that have a replica on this node, in any shard.
     own: Subset<GroupId, metadata::PartitionRecord>,
     /// The other nodes with replicas of those.
     pub partners: BTreeSet<NodeId>,
@@ -214,7 +214,7 @@ impl Replicas {
             archive: Archive::default(),
             upkeep: Upkeep::default(),
             raft,
-            next_round: 1,
+            next_write_batch: 1,
             appending: BTreeSet::new(),
             pacing: Pacing::default(),
             cache: CacheBudget::default(),
@@ -272,7 +272,7 @@ impl Replicas {
         }
     }
 
-    /// The node stops: what was still to be done is not.
+    /// Drops all pending work, because the node stops.
     pub fn stop(&mut self) {
         self.steps.clear();
         self.news.clear();
@@ -286,7 +286,7 @@ impl Replicas {
     /// The bytes of record batches in each replica, in archive and log together.
     pub fn sizes(&self) -> BTreeMap<GroupId, u64> {
         let size = |(id, group): (&GroupId, &Group)| {
-            let stored = group.as_partition().into_iter().flat_map(|it| it.stored(self.archive.segments(*id)));
+            let stored = group.as_partition().into_iter().flat_map(|it| it.stored(self.archive.files(*id)));
             (*id, stored.map(|span| span.bytes).sum())
         };
         self.groups.iter().map(size).collect()
@@ -295,7 +295,7 @@ impl Replicas {
     /// The same for one replica, without the records that are deleted and still wait to leave the disk.
     pub fn retained_bytes(&self, id: GroupId) -> Option<u64> {
         let partition = self.partition(id)?;
-        Some(partition.stored(self.archive.segments(id)).map(|span| span.bytes_from(partition.start_offset())).sum())
+        Some(partition.stored(self.archive.files(id)).map(|span| span.bytes_from(partition.start_offset())).sum())
     }
 
     /// What the readers of partitions have to learn.

@@ -1,4 +1,5 @@
-//! The outlines of a partition's latest entries, so that the archiver need not read back what it indexes or deletes.
+//! The archiver should not have to read back entries that it only indexes or deletes. So a partition holds the outlines
+//! of its latest entries in memory.
 
 use std::collections::VecDeque;
 

@@ -14,7 +14,7 @@ use super::Answer;
 use crate::Reply;
 use crate::limits::{ARCHIVE_BACKLOG_SEGMENTS_MAX, PRODUCE_DELAY_MAX};
 
-/// Each group may add this part of a segment to the backlog: a file of the archive costs several syncs, however small it is.
+/// Each group may add this part of a WAL segment to the backlog, because even a small archive file costs several syncs.
 const GROUP_SHARE: u64 = 64;
 
 /// See the module.

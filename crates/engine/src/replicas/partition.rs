@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use archive::{LostRecords, Segment};
+use archive::{ArchiveFile, LostRecords};
 use base::Mono;
 use stream::{ArchivedRange, CommittedBatch, Partition, Update};
 
@@ -103,7 +103,7 @@ impl PartitionReplica {
     }
 
     /// All stored records, oldest first. An archive file counts only once its entries have left the WAL.
-    pub fn stored<'a>(&'a self, files: &'a [Segment]) -> impl Iterator<Item = Span> + 'a {
+    pub fn stored<'a>(&'a self, files: &'a [ArchiveFile]) -> impl Iterator<Item = Span> + 'a {
         let archived = files.iter().filter(|file| file.last <= self.archived_through());
         archived.map(Span::of).chain(self.spans.iter().copied())
     }
@@ -128,11 +128,11 @@ impl PartitionReplica {
     }
 
     /// Takes note that the entries up to `archived` are deleted or in these files.
-    pub fn on_archived(&mut self, archived: Archived, files: &[Segment]) {
+    pub fn on_archived(&mut self, archived: Archived, files: &[ArchiveFile]) {
         let begins = archived.origin.meta.index + 1;
         let first = files.iter().find(|file| !file.is_compacted());
         debug_assert!(first.is_none_or(|first| first.first == begins), "entries {begins} on are missing");
-        let range = |file: &Segment| ArchivedRange {
+        let range = |file: &ArchiveFile| ArchivedRange {
             first: file.first,
             last: file.last,
             next_offset: file.next_offset,

@@ -1,4 +1,5 @@
-//! Produce and log reads: the data path of a partition through its replica.
+//! Appends producers' records to a partition's log, and reads them back for consumers. Both take time, so a request
+//! waits here for Raft or the disk.
 
 use base::limits::{LOG_READ_BYTES_MAX, PARTITION_INFLIGHT_BYTES_MAX};
 use base::simulation::{Mark, Plant, mark, mark_if, planted};

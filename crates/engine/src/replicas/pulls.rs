@@ -1,5 +1,5 @@
-//! Checkpoints that travel: a replica that lacks the beginning of its log pulls the checkpoint that its leader offers, part by
-//! part, and installs it as a whole.
+//! A replica cannot catch up from entries that its leader has dropped. It pulls the leader's checkpoint instead, part
+//! by part, and installs it as a whole.
 
 mod records;
 

@@ -1,14 +1,14 @@
-//! Between Raft and the rest of the replicas: messages in, and what follows from them, step by step.
+//! Raft does no I/O. This module hands it incoming messages, and carries out its outputs one step at a time.
 
 use std::collections::VecDeque;
 
 use base::simulation::{Mark, mark, mark_if};
 use base::{GroupId, NodeId, Now};
-use journal::{GroupAppend, Round};
+use journal::{GroupAppend, WriteBatch};
 use multiraft::{Committed, Install, LogRead, Output, Proposal, ProposeError, Proposed, Refused, Role, RoleChange};
 use wire::{Entry, Membership, RaftMessage, RaftMessageKind};
 
-use super::group::{Group, InFlightRound};
+use super::group::{Group, InFlightWriteBatch};
 use super::journal_io::ReadFor;
 use super::{News, Replicas, RoleNews};
 use crate::limits::EARLY_VOTES_MAX;
@@ -104,7 +104,7 @@ impl Replicas {
         if !self.raft.is_dirty() {
             return false;
         }
-        let out = self.raft.flush(self.next_round);
+        let out = self.raft.flush(self.next_write_batch);
         if out == Output::default() {
             return false;
         }
@@ -162,23 +162,23 @@ impl Replicas {
         self.steps.push_front(next);
     }
 
-    /// Passes the entries and hard states of all groups to the journal, as one round.
-    fn append(&mut self, round: u64, appends: Vec<GroupAppend>, now: Now) {
+    /// Passes the entries and hard states of all groups to the journal, as one write batch.
+    fn append(&mut self, write_batch: u64, appends: Vec<GroupAppend>, now: Now) {
         self.taken = 0;
         if appends.is_empty() {
             return;
         }
-        assert_eq!(round, self.next_round, "rounds are numbered without gaps");
-        self.next_round += 1;
-        self.stats.round_began(round, now.mono);
+        assert_eq!(write_batch, self.next_write_batch, "write batches are numbered without gaps");
+        self.next_write_batch += 1;
+        self.stats.write_batch_began(write_batch, now.mono);
         for append in &appends {
             if let (Some(last), Some(group)) = (append.entries.last(), self.groups.get_mut(&append.group)) {
-                group.rounds.push_back(InFlightRound { number: round, last_index: last.index });
+                group.write_batches.push_back(InFlightWriteBatch { number: write_batch, last_index: last.index });
                 self.appending.insert(append.group);
                 self.pacing.appended(&append.entries);
             }
         }
-        self.journal.append(Round { number: round, groups: appends });
+        self.journal.append(WriteBatch { number: write_batch, groups: appends });
     }
 
     fn role_changed(&mut self, change: RoleChange) {
@@ -191,7 +191,7 @@ impl Replicas {
         let ended = led && (change.role != Role::Leader || change.term != group.term);
         self.stats.role_changed(ended, &mut group.stats, &change);
         if ended {
-            mark_if(Mark::StepDownWithRound, || !group.rounds.is_empty());
+            mark_if(Mark::StepDownWithRound, || !group.write_batches.is_empty());
             group.active = false;
         }
         group.role = change.role;

@@ -1,5 +1,5 @@
-//! After a restart: apply what the journal holds, chunk by chunk, before Raft runs the replica. Memory stays bounded,
-//! because only entries above the commit index are kept.
+//! After a restart, a replica has only the state of its checkpoint. Replay applies the later entries, chunk by chunk,
+//! before Raft runs the replica. Only entries above the commit index stay in memory.
 
 use std::collections::VecDeque;
 

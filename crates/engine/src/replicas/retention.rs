@@ -1,5 +1,5 @@
-//! Which records are deleted. The leader of a partition decides, by its settings or because somebody asks, and says so in the
-//! log: all replicas delete the same. The space comes back when the archiver gets there.
+//! All replicas of a partition must delete the same records. So the leader decides, by the topic's settings or on
+//! request, and appends its decision to the log. The archiver frees the space later.
 
 use std::collections::BTreeMap;
 
@@ -64,9 +64,9 @@ impl Replicas {
             let Some(config) = self.metadata.partition_config(*group) else { continue };
             let retention = self.retention.due(*group, Retention::of(&config), now.mono);
             let retention = Retention { ms: retention.ms.filter(|_| self.clocks.confirms(now)), ..retention };
-            let start = first_kept(entry, &retention, now.wall, self.archive.segments(*group));
+            let start = first_retained(entry, &retention, now.wall, self.archive.files(*group));
             due.extend(start.map(|start| (*group, start)));
-            undated.extend(needs_date(entry, &retention, now.wall, self.archive.segments(*group)).then_some(*group));
+            undated.extend(needs_date(entry, &retention, now.wall, self.archive.files(*group)).then_some(*group));
         }
         if self.metadata.cluster_version >= ClusterVersion::V4 {
             for group in undated {
@@ -175,28 +175,28 @@ fn span_time(metadata: &Metadata, group: GroupId) -> Option<u64> {
 }
 
 /// Whether records without a timestamp have come since the partition was last dated, an eighth of the retention ago or more.
-fn needs_date(entry: &PartitionReplica, retention: &Retention, wall: Wall, segments: &[archive::Segment]) -> bool {
+fn needs_date(entry: &PartitionReplica, retention: &Retention, wall: Wall, files: &[archive::ArchiveFile]) -> bool {
     let Some(ms) = retention.ms else { return false };
     let partition = &entry.state;
     let last = partition.dates().last_key_value();
     let dated_below = last.map_or(partition.log_start_offset(), |(offset, _)| *offset);
     let is_undated = |span: Span| span.max_timestamp < 0 && span.next_offset > span.base_offset.max(dated_below);
     last.is_none_or(|(_, time)| time.abs_diff(wall.0) >= ms / 8)
-        && segments.iter().map(Span::of).chain(entry.spans.iter().copied()).any(is_undated)
+        && files.iter().map(Span::of).chain(entry.spans.iter().copied()).any(is_undated)
 }
 
-/// Offset of the first record that is kept, if older ones are to go.
-fn first_kept(
+/// Offset of the first record that is retained, if older ones are to go.
+fn first_retained(
     entry: &PartitionReplica,
     retention: &Retention,
     wall: Wall,
-    segments: &[archive::Segment],
+    files: &[archive::ArchiveFile],
 ) -> Option<i64> {
     let partition = &entry.state;
     let start = partition.log_start_offset();
-    let spans = || entry.stored(segments).filter(|span| span.next_offset > start);
+    let spans = || entry.stored(files).filter(|span| span.next_offset > start);
     let mut bytes: u64 = spans().map(|span| span.bytes).sum();
-    let mut kept = None;
+    let mut retained = None;
     let is_old = |time: i64| retention.ms.is_some_and(|ms| time.saturating_add_unsigned(ms) < wall.0);
     let old_below =
         partition.dates().iter().take_while(|(_, time)| is_old(**time)).last().map_or(0, |(offset, _)| *offset);
@@ -204,7 +204,7 @@ fn first_kept(
         // Records without a timestamp go by the partition's dates, or with the next ones.
         let ageless = span.max_timestamp < 0;
         if ageless && old_below > span.base_offset {
-            kept = Some(old_below.min(span.next_offset));
+            retained = Some(old_below.min(span.next_offset));
         }
         let expired = !ageless && is_old(span.max_timestamp);
         let over = retention.bytes.is_some_and(|max| bytes - span.bytes >= max);
@@ -213,10 +213,10 @@ fn first_kept(
         }
         bytes -= span.bytes;
         if over || !ageless {
-            kept = Some(span.next_offset);
+            retained = Some(span.next_offset);
         }
     }
-    kept
+    retained
 }
 
 #[cfg(test)]
@@ -251,8 +251,8 @@ mod tests {
             partition.apply(9, 1, EntryKind::Command, &PartitionCommand::Date(time).encode()).expect("known");
             *partition = Partition::restore(partition.snapshot(), 0);
         }
-        let kept = [1_800, 1_801, 1_901].map(|time| first_kept(&entry, &retention, Wall(time), &[]));
-        assert_eq!(kept, [None, Some(1), Some(3)]);
+        let retained = [1_800, 1_801, 1_901].map(|time| first_retained(&entry, &retention, Wall(time), &[]));
+        assert_eq!(retained, [None, Some(1), Some(3)]);
     }
 
     #[test]

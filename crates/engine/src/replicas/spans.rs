@@ -1,8 +1,9 @@
-//! What stands in the log of a partition, in pieces: deletion works in such steps.
+//! Retention needs the age and size of records without reading them. A span sums up a range of a partition's log, and
+//! retention deletes in such steps.
 
 use std::collections::VecDeque;
 
-use archive::Segment;
+use archive::ArchiveFile;
 use minicbor::{Decode, Encode};
 
 /// Of one, unless [`Spans::limit`] says less.
@@ -32,8 +33,8 @@ pub(crate) struct Span {
 }
 
 impl Span {
-    pub fn of(segment: &Segment) -> Span {
-        let Segment { base_offset, next_offset, first_timestamp, max_timestamp, batch_bytes: bytes, .. } = *segment;
+    pub fn of(file: &ArchiveFile) -> Span {
+        let ArchiveFile { base_offset, next_offset, first_timestamp, max_timestamp, batch_bytes: bytes, .. } = *file;
         Span { base_offset, next_offset, first_timestamp, max_timestamp, bytes }
     }
 
@@ -47,8 +48,8 @@ impl Span {
         if offset <= self.base_offset {
             return self.bytes;
         }
-        let kept = self.next_offset.abs_diff(offset.min(self.next_offset));
-        self.bytes.saturating_mul(kept) / self.next_offset.abs_diff(self.base_offset).max(1)
+        let retained = self.next_offset.abs_diff(offset.min(self.next_offset));
+        self.bytes.saturating_mul(retained) / self.next_offset.abs_diff(self.base_offset).max(1)
     }
 
     /// With the records that follow.

@@ -1,5 +1,5 @@
-//! Counting what consensus does, for [`ConsensusStats`]. Time is what events say; counting changes nothing and, but for queues
-//! that grow to what is under way, allocates nothing.
+//! Counts what consensus does, for [`ConsensusStats`]. Counting must not disturb the core, so it takes the time from
+//! events, and allocates only for its queues of work in flight.
 
 use std::collections::VecDeque;
 
@@ -20,8 +20,8 @@ pub(crate) struct Stats {
     heartbeats_received: Histogram,
     committed: Histogram,
     synced: Histogram,
-    /// Rounds handed to the journal and not durable, with when.
-    rounds: VecDeque<(u64, Mono)>,
+    /// The write batches that are not durable yet, and when the journal got each.
+    write_batches: VecDeque<(u64, Mono)>,
     /// As the driver said last.
     pub arrivals: Option<Arrivals>,
 }
@@ -148,20 +148,20 @@ impl Stats {
             committed: self.committed.distribution(),
             synced: self.synced.distribution(),
             arrivals: self.arrivals,
-            queues: Queues { rounds: self.rounds.len() as u64, ..Queues::default() },
+            queues: Queues { rounds: self.write_batches.len() as u64, ..Queues::default() },
             ..ConsensusStats::default()
         }
     }
 
-    pub fn round_began(&mut self, round: u64, now: Mono) {
-        self.rounds.push_back((round, now));
+    pub fn write_batch_began(&mut self, write_batch: u64, now: Mono) {
+        self.write_batches.push_back((write_batch, now));
     }
 
-    pub fn rounds_persisted(&mut self, up_to: u64, now: Mono) {
-        while let Some((round, began)) = self.rounds.front().copied()
-            && round <= up_to
+    pub fn write_batches_persisted(&mut self, up_to: u64, now: Mono) {
+        while let Some((write_batch, began)) = self.write_batches.front().copied()
+            && write_batch <= up_to
         {
-            self.rounds.pop_front();
+            self.write_batches.pop_front();
             self.synced.observe(began, now);
         }
     }
@@ -267,11 +267,11 @@ mod tests {
         assert_eq!((committed.count(), committed.max_us()), (2, Some(10_000)), "6 was never committed by itself");
         assert!(group.proposed.is_empty());
 
-        stats.round_began(1, at(0));
-        stats.round_began(2, at(4));
-        stats.round_began(3, at(9));
-        stats.rounds_persisted(2, at(10));
+        stats.write_batch_began(1, at(0));
+        stats.write_batch_began(2, at(4));
+        stats.write_batch_began(3, at(9));
+        stats.write_batches_persisted(2, at(10));
         let synced = stats.synced.distribution();
-        assert_eq!((synced.count(), synced.max_us(), stats.rounds.len()), (2, Some(10_000), 1));
+        assert_eq!((synced.count(), synced.max_us(), stats.write_batches.len()), (2, Some(10_000), 1));
     }
 }

@@ -68,7 +68,7 @@ impl Replicas {
     pub fn drive_upkeep(&mut self, peers: &Peers, check: Millis, now: Now) {
         self.drive_repairs(now);
         self.drive_cleaner(peers, check, now);
-        self.archive.tend_kept(now.mono, Millis(check.0 * ERASURE_DELAY_CHECKS), self.journal.is_short_of_space());
+        self.archive.tend_pinned(now.mono, Millis(check.0 * ERASURE_DELAY_CHECKS), self.journal.is_short_of_space());
         // Release 0.1.0 knows no checkpoints of partitions.
         if self.metadata.cluster_version < ClusterVersion::V3 {
             return;
@@ -173,7 +173,7 @@ impl Replicas {
 
     pub(super) fn set_archived(&mut self, group: GroupId, archived: Archived) {
         let Some(partition) = self.groups.get_mut(&group).and_then(Group::as_partition_mut) else { return };
-        partition.on_archived(archived, self.archive.segments(group));
+        partition.on_archived(archived, self.archive.files(group));
         self.unpublished.insert(group);
     }
 
@@ -200,7 +200,7 @@ impl Replicas {
             archive::Output::Unused(segment) => {
                 // The WAL segment may become a spare with all its old bytes.
                 self.upkeep.sweep.request();
-                self.journal.free_kept(segment);
+                self.journal.free_pinned(segment);
             }
             archive::Output::IndexDamaged { group, first, reason } => {
                 self.found_damage(&Damage { group, reason, lost: None, flaw: Some(Flaw::Index(first)), term: None });

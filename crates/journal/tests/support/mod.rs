@@ -8,7 +8,7 @@ use base::{GroupId, Mono, ReplicaId, SplitMix64};
 use bytes::Bytes;
 use journal::{
     Checkpoint, DiskDone, DiskError, DiskOp, DiskOpKind, FileId, GroupAppend, Journal, JournalConfig, JournalError,
-    Output, RecoveredGroup, Round,
+    Output, RecoveredGroup, WriteBatch,
 };
 use wire::{Entry, EntryKind, HardState, Membership, SnapshotMeta};
 
@@ -371,7 +371,7 @@ impl Host {
 
     pub fn append(&mut self, groups: Vec<GroupAppend>) -> u64 {
         self.rounds += 1;
-        self.journal.append(Round { number: self.rounds, groups });
+        self.journal.append(WriteBatch { number: self.rounds, groups });
         self.collect();
         self.rounds
     }
@@ -412,10 +412,10 @@ impl Host {
         }
     }
 
-    /// The latest round reported as persisted since the last call.
+    /// The latest write batch reported as persisted since the last call.
     pub fn persisted(&mut self) -> Option<u64> {
         let persisted = |output: &Output| match output {
-            Output::Persisted { round } => Some(*round),
+            Output::Persisted { write_batch: round } => Some(*round),
             _ => None,
         };
         let latest = self.outputs.iter().filter_map(persisted).next_back();

@@ -216,7 +216,7 @@ impl Files {
 
     fn read_records(&self, file: FileId, offset: u64, len: usize, check: &RecordCheck) -> io::Result<Bytes> {
         let wanted: usize = check.spans.iter().map(ExactSizeIterator::len).sum();
-        if matches!(file, FileId::Wal(_) | FileId::Kept(_))
+        if matches!(file, FileId::Wal(_) | FileId::Pinned(_))
             && wanted >= DIRECT_READ_BYTES_MIN.max(len / 8)
             && let Some(read) = self.directly(file, Access::Direct, |open| direct::read(open, offset, len))
         {

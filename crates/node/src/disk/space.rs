@@ -90,7 +90,7 @@ impl Files {
             // An earlier attempt has got this far before the disk was full.
             return self.sync_dir();
         }
-        if let FileId::Kept(_) = from {
+        if let FileId::Pinned(_) = from {
             // A spare is the log's reserve, so it gets the space of its holes back.
             let kept = self.opened(from, Access::Cached)?;
             reserve(&kept, kept.metadata()?.len())?;
@@ -116,7 +116,7 @@ impl Files {
     /// Stands in for a link where the file system has none.
     pub(super) fn copy(&self, from: FileId, to: FileId) -> io::Result<()> {
         // The next process removes a file with such a name.
-        let index = if let FileId::Kept(segment) = to { u64::MAX - segment } else { u64::MAX };
+        let index = if let FileId::Pinned(segment) = to { u64::MAX - segment } else { u64::MAX };
         let temporary = self.path(FileId::CheckpointTemporary { group: base::GroupId::META, index });
         let copy = || {
             std::fs::copy(self.path(from), &temporary)?;
@@ -153,8 +153,8 @@ impl Files {
         }
         // A segment may live on under its other name, and not every file system counts names reliably.
         let twin = match file {
-            FileId::Wal(segment) => Some(FileId::Kept(segment)),
-            FileId::Kept(segment) => Some(FileId::Wal(segment)),
+            FileId::Wal(segment) => Some(FileId::Pinned(segment)),
+            FileId::Pinned(segment) => Some(FileId::Wal(segment)),
             _ => None,
         };
         if !twin.is_some_and(|twin| self.path(twin).try_exists().unwrap_or(true)) {

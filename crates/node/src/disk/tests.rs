@@ -51,7 +51,7 @@ fn appends_of_any_length_are_read_back() {
 fn a_kept_segment_outlives_its_first_name_and_loses_only_its_holes() {
     both_ways(|files| {
         for (segment, keep) in (1..).zip([Files::link, Files::copy]) {
-            let (log, kept, bytes) = (FileId::Wal(segment), FileId::Kept(segment), random(6 << 20));
+            let (log, kept, bytes) = (FileId::Wal(segment), FileId::Pinned(segment), random(6 << 20));
             files.create(log, 6 << 20, false).unwrap();
             files.write(log, 0, std::slice::from_ref(&bytes), true).unwrap();
             keep(files, log, kept).unwrap();
@@ -71,7 +71,7 @@ fn a_kept_segment_outlives_its_first_name_and_loses_only_its_holes() {
 #[test]
 fn removing_a_file_leaves_an_operators_link_to_it_whole() {
     both_ways(|files| {
-        let (file, copy) = (FileId::Kept(1), files.dir.join("copy"));
+        let (file, copy) = (FileId::Pinned(1), files.dir.join("copy"));
         files.create(file, 8 << 20, false).unwrap();
         std::fs::hard_link(files.path(file), &copy).unwrap();
         files.remove(file).unwrap();

@@ -114,7 +114,7 @@ impl LogInspection {
             let group = replica.found.group;
             let dir = self.journals.dir(self.journals.engines.of_group(group));
             for (&segment, &bytes) in &replica.kept_bytes {
-                if let Some(shares) = shares.get_mut(&self.name(&dir, FileId::Kept(segment))) {
+                if let Some(shares) = shares.get_mut(&self.name(&dir, FileId::Pinned(segment))) {
                     shares.push(ShareReport { group: group.0, name: names.get(&group).cloned(), bytes });
                 }
             }

@@ -89,8 +89,8 @@ impl Replicas {
         }
     }
 
-    /// What is asked for, if this replica still has it. Parts of two rounds do not fit together: the first may have a value
-    /// whose tombstone the second has removed.
+    /// What is asked for, if this replica still has it. Parts of two compaction passes do not fit together: the first
+    /// may have a value whose tombstone the second has removed.
     fn compacted_for(&self, pull: &RecordsPull) -> Option<&Compacted> {
         let origin = &self.partition(pull.group)?.archived.as_ref()?.origin;
         origin.compacted.as_ref().filter(|it| (origin.meta.index, it.round) == (pull.index, pull.round))
@@ -98,7 +98,7 @@ impl Replicas {
 
     pub fn on_records_pull(&mut self, to: NodeId, pull: RecordsPull) {
         let RecordsPull { group, index, from, .. } = pull;
-        let Some(first) = self.compacted_for(&pull).and(self.archive.segments(group).first()) else {
+        let Some(first) = self.compacted_for(&pull).and(self.archive.files(group).first()) else {
             return self.serve_part(to, group, index, None);
         };
         // Without room for another read it is not answered, and asks again.
@@ -115,8 +115,8 @@ impl Replicas {
         if batches.is_empty() {
             return; // An empty part would make the replica wait for good.
         }
-        let end = self.archive.segments(pull.group).iter().rfind(|segment| segment.is_compacted());
-        let last = end.map(|segment| segment.last) == batches.last().map(|batch| batch.index);
+        let end = self.archive.files(pull.group).iter().rfind(|file| file.is_compacted());
+        let last = end.map(|file| file.last) == batches.last().map(|batch| batch.index);
         self.tell(News::Tell(to, PeerMessage::RecordsPart(RecordsPart { pull, batches, last, first_offset })));
     }
 }

@@ -131,7 +131,7 @@ impl Archiver {
             self.checked = Some(id);
             let is_worth = cx.partition(id).is_some_and(|(group, partition)| {
                 let start = partition.start_offset();
-                let frees_file = cx.archive.segments(id).first().is_some_and(|file| is_deleted(file, start));
+                let frees_file = cx.archive.files(id).first().is_some_and(|file| is_deleted(file, start));
                 let frees_wal =
                     partition.spans.bytes_below(start) >= DELETED_BYTES_MIN.min(cx.config.segment_bytes / 16);
                 group.running() && (frees_file || frees_wal)

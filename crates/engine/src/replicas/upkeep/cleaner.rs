@@ -8,7 +8,7 @@ mod pass;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use archive::Segment;
+use archive::ArchiveFile;
 use base::simulation::{Mark, mark};
 use base::{GroupId, Millis, Mono, Now, Wall};
 use bytes::Bytes;
@@ -178,7 +178,7 @@ impl Cleaner {
     fn plan(&mut self, cx: &Context<'_>, group: GroupId, is_dirty: bool, input: &CleanerInput) -> Option<State> {
         let replicated = input.replicated_through?;
         let last =
-            self.delays.entry(group).or_default().last_file(cx.archive.segments(group), replicated, input.now.mono)?;
+            self.delays.entry(group).or_default().last_file(cx.archive.files(group), replicated, input.now.mono)?;
         let (pass, step) = Pass::plan(cx, group, last, is_dirty, input.now.wall)?;
         Some(State::Running(Box::new(pass), step))
     }
@@ -283,7 +283,7 @@ impl Cleaner {
 impl Delays {
     /// The last file that may be compacted. A follower that lacks a compacted entry has to fetch the whole partition again, so
     /// a pass stays behind the followers unless they make no progress.
-    fn last_file<'a>(&mut self, files: &'a [Segment], replicated: u64, now: Mono) -> Option<&'a Segment> {
+    fn last_file<'a>(&mut self, files: &'a [ArchiveFile], replicated: u64, now: Mono) -> Option<&'a ArchiveFile> {
         let next = files.iter().find(|it| !it.is_compacted() && it.batch_bytes > 0).or(files.last())?;
         if replicated >= next.last {
             self.held_since = None;
@@ -317,7 +317,7 @@ fn compactable<'a>(cx: &Context<'a>, group: GroupId) -> Option<(&'a PartitionRep
 fn is_dirty(cx: &Context<'_>, group: GroupId, partition: &PartitionReplica, rules: &Compaction, wall: Wall) -> bool {
     let start = partition.start_offset();
     let stable = partition.state.last_stable_offset();
-    let files = cx.archive.segments(group).iter().filter(|file| file.last <= partition.archived_through());
+    let files = cx.archive.files(group).iter().filter(|file| file.last <= partition.archived_through());
     let copied = partition.compacted().dirty;
     let compacted: u64 = files.clone().filter(|it| it.is_compacted()).map(|it| it.batch_bytes).sum();
     let archived = files.filter(|it| !it.is_compacted() && it.batch_bytes > 0).map(Span::of);

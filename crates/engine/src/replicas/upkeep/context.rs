@@ -40,7 +40,7 @@ impl<'a> Context<'a> {
     /// Reads entries from the WAL or, if they have left it, from the archive.
     pub fn read(&mut self, token: u64, range: archive::Range) {
         let first = self.journal.first_index(range.group).unwrap_or(0);
-        if range.low < first && !self.archive.segments(range.group).is_empty() {
+        if range.low < first && !self.archive.files(range.group).is_empty() {
             mark(Mark::ArchiveRead);
             return self.archive.read(token, archive::Range { high: range.high.min(first - 1), ..range });
         }

@@ -1,7 +1,7 @@
 //! Decides whether entries that leave the WAL are copied, or stay where they are and get an index.
 //!
 //! A partition is *dense* in a WAL segment if its entries lie together, so that they can be read from there as fast as from a copy.
-//! A segment is pinned if it is mostly filled, and mostly by dense partitions.
+//! A WAL segment is pinned if it is mostly filled, and mostly by dense partitions.
 
 use base::GroupId;
 use journal::{Extent, Occupancy};
@@ -12,9 +12,9 @@ use super::Context;
 /// The thresholds, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Density {
-    /// The dense partitions of a pinned segment have so much in it together, ...
+    /// The dense partitions of a pinned WAL segment have so much in it together, ...
     pub dense_bytes: u64,
-    /// ... and all groups so much. The rest is mostly padding, which a pinned segment never gives back.
+    /// ... and all groups so much. The rest is mostly padding, which a pinned WAL segment never gives back.
     pub filled_bytes: u64,
     /// The average run of a dense partition. A quarter will do for one that has `dense_bytes` alone.
     pub run_bytes: u64,
@@ -23,7 +23,7 @@ pub struct Density {
 }
 
 impl Density {
-    /// The thresholds for segments of that size.
+    /// The thresholds for WAL segments of that size.
     #[must_use]
     pub fn of(segment_bytes: u64) -> Density {
         Density {
@@ -72,7 +72,7 @@ impl Context<'_> {
         if extents.is_empty() { Form::Copied(self.last_copied(group, first).min(last)) } else { Form::Indexed(extents) }
     }
 
-    /// Copying ends before the first segment that is likely to be pinned, but takes one entry at least.
+    /// Copying ends before the first WAL segment that is likely to be pinned, but takes one entry at least.
     fn last_copied(&self, group: GroupId, first: u64) -> u64 {
         let mut next = first;
         while let Some((segment, end)) = self.journal.segment_of(group, next) {
@@ -86,7 +86,8 @@ impl Context<'_> {
         u64::MAX
     }
 
-    /// The bytes of a partition in a segment, if it is dense there. Compacted topics never are, because they are copied anyway.
+    /// The bytes of a partition in a WAL segment, if it is dense there. Compacted topics never are, because they are
+    /// copied anyway.
     fn dense_share(&self, group: GroupId, segment: u64) -> Option<u64> {
         let occupancy = self.journal.occupancy(segment)?.get(&group).filter(|it| self.config.density.is_dense(it))?;
         let has_records = self.metadata.partitions.get(&group)?.coordinates.is_none();

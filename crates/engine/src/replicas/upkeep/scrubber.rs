@@ -96,12 +96,12 @@ impl Scrubber {
                 self.next = Bookmark { group: *id, index: 0 };
                 self.through = None;
             }
-            let first = cx.archive.segments(*id).first().map(|file| file.first).or(cx.journal.first_index(*id));
+            let first = cx.archive.files(*id).first().map(|file| file.first).or(cx.journal.first_index(*id));
             let is_readable = group.running() && group.as_partition().is_some_and(|it| it.health != Health::Retired);
             let Some(first) = first.filter(|_| is_readable) else { continue };
             self.next.index = self.next.index.max(first);
             // Compaction may have left a gap behind its files.
-            if let Some(file) = cx.archive.segments(*id).iter().find(|file| file.last >= self.next.index) {
+            if let Some(file) = cx.archive.files(*id).iter().find(|file| file.last >= self.next.index) {
                 self.next.index = self.next.index.max(file.first);
             } else {
                 self.next.index = self.next.index.max(cx.journal.first_index(*id).unwrap_or(0));
@@ -143,7 +143,7 @@ impl Scrubber {
     /// Goes on behind the damaged entry, or else behind its file.
     fn skip(&mut self, cx: &Context<'_>, flaw: Option<Flaw>) {
         let at = self.next.index;
-        let file = cx.archive.segments(self.next.group).iter().find(|file| file.last >= at);
+        let file = cx.archive.files(self.next.group).iter().find(|file| file.last >= at);
         self.next.index = 1 + match flaw {
             Some(Flaw::Entry(index)) => index.max(at),
             _ => file.map_or(at, |file| file.last),

@@ -111,7 +111,7 @@ impl Bench {
                 },
             });
         }
-        let files = self.archive.segments(ID);
+        let files = self.archive.files(ID);
         if let Some(ArchiverEffect::Finished(_, archived)) = effects.pop() {
             self.groups.get_mut(&ID).and_then(Group::as_partition_mut).unwrap().on_archived(*archived, files);
         }
@@ -179,9 +179,9 @@ fn a_pass_waits_for_the_clock_the_archiver_and_the_followers() {
     assert!(bench.clean(&mut cleaner, &CleanerInput { is_clock_confirmed: false, ..ready }).is_none());
     assert!(matches!(bench.clean(&mut cleaner, &ready), Some(CleanerEffect::Archive(ID))));
     assert_eq!(bench.archive(&mut requested(), None), [(2, 11)]);
-    let bytes = bench.archive.segments(ID)[0].batch_bytes;
+    let bytes = bench.archive.files(ID)[0].batch_bytes;
     assert!(bench.clean(&mut cleaner, &CleanerInput { replicated_through: Some(10), ..ready }).is_none());
     assert!(bench.clean(&mut cleaner, &CleanerInput { archiving: Some(ID), ..ready }).is_none());
     assert!(matches!(bench.clean(&mut cleaner, &ready), Some(CleanerEffect::Finished { .. })));
-    assert_eq!(bench.archive.segments(ID)[0].batch_bytes, bytes / 10);
+    assert_eq!(bench.archive.files(ID)[0].batch_bytes, bytes / 10);
 }

@@ -9,7 +9,7 @@
 //!                                                      '-> Checkpointing
 //! ```
 
-use archive::{Outline, Segment};
+use archive::{ArchiveFile, Outline};
 use base::limits::LOG_READ_BYTES_MAX;
 use base::simulation::{Mark, Plant, mark, planted};
 use base::version::SEGMENT_FORMAT;
@@ -109,7 +109,7 @@ pub(super) struct Job {
 }
 
 /// A file without records is retained until some are deleted, because the log begins with it.
-pub(super) fn is_deleted(file: &Segment, start_offset: i64) -> bool {
+pub(super) fn is_deleted(file: &ArchiveFile, start_offset: i64) -> bool {
     start_offset > 0 && file.next_offset <= start_offset
 }
 
@@ -155,7 +155,7 @@ impl Job {
 
     /// Lets the log begin with the oldest archive file that is retained.
     pub fn begin(&mut self, cx: &mut Context<'_>) -> Result<Step, Stop> {
-        let files = cx.archive.segments(self.group);
+        let files = cx.archive.files(self.group);
         let deleted = files.partition_point(|file| is_deleted(file, self.start_offset));
         if let Some(oldest) = files.get(deleted) {
             self.retain_from = oldest.first;
@@ -313,7 +313,7 @@ impl Job {
     /// The entries are deleted or durable elsewhere, so the WAL may forget them.
     pub fn checkpoint(&self, cx: &mut Context<'_>, written: Option<Written>) -> Step {
         assert!(self.archived.meta.index <= self.target, "only applied entries leave the WAL");
-        let retained = cx.archive.segments(self.group).iter().filter(|file| file.last >= self.retain_from);
+        let retained = cx.archive.files(self.group).iter().filter(|file| file.last >= self.retain_from);
         let mut files: Vec<_> = retained.cloned().collect();
         if planted(Plant::ArchiveForgetsSegment) {
             files.pop();
@@ -342,7 +342,7 @@ impl Job {
 fn pin(cx: &mut Context<'_>, extents: &[Extent]) -> bool {
     let mut are_pinned = true;
     for extents in extents.chunk_by(|one, next| one.segment == next.segment) {
-        are_pinned &= cx.journal.keep(extents[0].segment);
+        are_pinned &= cx.journal.pin(extents[0].segment);
     }
     are_pinned || planted(Plant::IndexedBeforeLinked)
 }

@@ -4,7 +4,7 @@
 //! then copies the surviving records into a draft, which replaces the old files. Unpacking batches is too slow for the core.
 //! The pass therefore only moves pieces between the disk and [`crate::Work::Clean`], one at a time.
 
-use archive::Segment;
+use archive::ArchiveFile;
 use base::simulation::{Mark, Plant, mark, planted};
 use base::{GroupId, Mono, Wall};
 use bytes::Bytes;
@@ -74,7 +74,13 @@ pub(super) enum Next {
 
 impl Pass {
     /// A pass that ends with the file `last` at the latest.
-    pub fn plan(cx: &Context<'_>, group: GroupId, last: &Segment, is_dirty: bool, wall: Wall) -> Option<(Pass, Step)> {
+    pub fn plan(
+        cx: &Context<'_>,
+        group: GroupId,
+        last: &ArchiveFile,
+        is_dirty: bool,
+        wall: Wall,
+    ) -> Option<(Pass, Step)> {
         let (partition, rules) = compactable(cx, group)?;
         let compacted = partition.compacted();
         let start = partition.start_offset();
@@ -137,10 +143,10 @@ impl Pass {
         let plan = cleaning.plan();
         let below = cleaning.below();
         let changes = below > plan.dirty_from || plan.expired_below > partition.compacted().expired_below;
-        let is_replaced = |it: &&Segment| {
+        let is_replaced = |it: &&ArchiveFile| {
             it.last <= self.through && (it.is_compacted() || it.base_offset < below || it.batch_bytes == 0)
         };
-        let last = cx.archive.segments(self.group).iter().take_while(is_replaced).last();
+        let last = cx.archive.files(self.group).iter().take_while(is_replaced).last();
         let last = last.filter(|last| changes && last.next_offset > plan.start)?;
         let end = last.next_offset;
         self.through = last.last.max(archived.origin.meta.index);

@@ -1,8 +1,12 @@
-//! Trimming removes from a kept segment all entries that no index names: deleted ones, those that were copied elsewhere,
-//! and those of `__meta`. Holes take their place, which erases them and frees their space.
+//! Erases the unused parts of a pinned WAL segment.
 //!
-//! Afterwards a note replaces the file's header: "musterKT", the segment's number u64, and the bytes of the shares that are
-//! left u64. Shares only ever go, so the next process sees from it whether there is anything to do.
+//! One retained entry would otherwise preserve the whole file: deleted entries, those that were copied elsewhere, and
+//! those of `__meta`. Trimming punches holes over all entries that no index names, which erases them and frees their
+//! space.
+//!
+//! Afterwards a note replaces the file's header: "musterKT", the WAL segment's number u64, and the bytes of the
+//! remaining shares u64. Shares are never added, so the next process can tell from the note whether it has to trim
+//! again.
 
 use std::ops::Range;
 
@@ -10,7 +14,7 @@ use base::simulation::{Mark, Plant, mark, planted};
 use bytes::Bytes;
 use journal::{BLOCK_BYTES, DiskDone, DiskError, DiskOpKind, Extent, FileId};
 
-use crate::segment::{Index, Slot, parse_index};
+use crate::archive_file::{Index, Slot, parse_index};
 use crate::{Archive, Output, Purpose};
 
 #[derive(Clone, Copy, Debug)]
@@ -58,31 +62,31 @@ impl Trim {
 
 impl Archive {
     pub(super) fn begin_trim(&mut self, segment: u64) {
-        let Some(file) = self.kept.files.get_mut(&segment) else { return };
+        let Some(file) = self.pinned.files.get_mut(&segment) else { return };
         file.awaits_trim = false;
         let file_bytes = file.retired.expect("only a retired segment is trimmed");
         let owners = if planted(Plant::TrimForgetsOwner) { 1 } else { usize::MAX };
         let unread = file.shares.keys().copied().take(owners).collect();
         let trim = Trim { segment, file_bytes, step: Step::ReadingNote, unread, runs: Vec::new(), bytes: 0 };
-        let read = DiskOpKind::Read { file: FileId::Kept(segment), offset: 0, len: note(0, 0).len() };
+        let read = DiskOpKind::Read { file: FileId::Pinned(segment), offset: 0, len: note(0, 0).len() };
         self.trim_on(trim, Step::ReadingNote, read);
     }
 
     fn trim_on(&mut self, trim: Trim, step: Step, op: DiskOpKind) {
-        self.kept.trim = Some(Trim { step, ..trim });
+        self.pinned.trim = Some(Trim { step, ..trim });
         self.issue(op, Purpose::Trim);
     }
 
     pub(crate) fn trim_step_done(&mut self, result: Result<DiskDone, DiskError>) {
-        let trim = self.kept.trim.take().expect("a step belongs to a trim");
+        let trim = self.pinned.trim.take().expect("a step belongs to a trim");
         let segment = trim.segment;
-        self.kept.failed = false;
+        self.pinned.failed = false;
         if let Step::ReadingIndex(file) = trim.step {
             self.reads.release(file);
         }
         match (trim.step, result) {
             (Step::ReadingNote, Ok(DiskDone::Data(found))) => {
-                if found != note(segment, self.kept.files[&segment].shares.values().sum()) {
+                if found != note(segment, self.pinned.files[&segment].shares.values().sum()) {
                     self.read_next_index(trim);
                 }
             }
@@ -91,13 +95,13 @@ impl Archive {
             (Step::Punching, Ok(_)) => {
                 mark(Mark::KeptSegmentTrimmed);
                 let data = vec![note(segment, trim.bytes)];
-                let write = DiskOpKind::Write { file: FileId::Kept(segment), offset: 0, data, sync: true };
+                let write = DiskOpKind::Write { file: FileId::Pinned(segment), offset: 0, data, sync: true };
                 self.trim_on(trim, Step::WritingNote, write);
             }
             (Step::WritingNote, Ok(_)) => {}
             (Step::ReadingNote | Step::ReadingIndex(_), _) | (_, Err(DiskError::Full)) => {
-                self.kept.failed = true;
-                self.kept.changed.insert(segment);
+                self.pinned.failed = true;
+                self.pinned.changed.insert(segment);
             }
             (_, Err(error)) => self.outputs.push_back(Output::Failed(error.to_string())),
         }
@@ -107,19 +111,19 @@ impl Archive {
     fn read_next_index(&mut self, mut trim: Trim) {
         while let Some(file) = trim.unread.pop() {
             let is_being_removed = self.doomed.get(&file) == Some(&true);
-            if let Some(owner) = self.kept.owners.get(&file).filter(|_| !is_being_removed) {
+            if let Some(owner) = self.pinned.owners.get(&file).filter(|_| !is_being_removed) {
                 let (offset, len) = owner.index;
                 self.reads.hold(file);
                 return self.trim_on(trim, Step::ReadingIndex(file), DiskOpKind::Read { file, offset, len });
             }
         }
-        let punch = DiskOpKind::Punch { file: FileId::Kept(trim.segment), holes: trim.holes() };
+        let punch = DiskOpKind::Punch { file: FileId::Pinned(trim.segment), holes: trim.holes() };
         self.trim_on(trim, Step::Punching, punch);
     }
 
-    /// Without one of its indexes, a segment stays as it is until that index is mended or goes.
+    /// If one of its indexes is damaged, a WAL segment is not trimmed until that index is mended or removed.
     fn index_was_read(&mut self, mut trim: Trim, file: FileId, data: &[u8]) {
-        if let Some(Index::Extents(slots)) = parse_index(self.kept.owners[&file].seed, data) {
+        if let Some(Index::Extents(slots)) = parse_index(self.pinned.owners[&file].seed, data) {
             trim.protect(&slots);
             self.read_next_index(trim);
         } else if let FileId::Archive { group, first, .. } = file
@@ -128,7 +132,7 @@ impl Archive {
             let reason = format!(
                 "the index in {} is damaged, so {} keeps deleted data",
                 file.name(),
-                FileId::Kept(trim.segment).name()
+                FileId::Pinned(trim.segment).name()
             );
             self.outputs.push_back(Output::IndexDamaged { group, first, reason });
         }

@@ -1,6 +1,6 @@
-//! Indexed segments, over segments that a real journal has written.
+//! Indexed archive files, over WAL segments that a real journal has written.
 
-use archive::{Outline, Output, Segment};
+use archive::{ArchiveFile, Outline, Output};
 use base::{GroupId, Millis, Mono};
 use journal::FileId;
 use stream::Seek;
@@ -11,8 +11,9 @@ const SEGMENT_BYTES: u64 = 512 << 10;
 const SECRET: &[u8] = b"of another group";
 const DELAY: Millis = Millis(60_000);
 
-/// Entries 2 to 8 and 9 to 20, in the kept segments 1 and 2. Entries of another group lie between them, near and far.
-pub fn indexed() -> (Host, Vec<Segment>) {
+/// Entries 2 to 8 and 9 to 20, in the pinned WAL segments 1 and 2. Entries of another group lie between them, near and
+/// far.
+pub fn indexed() -> (Host, Vec<ArchiveFile>) {
     let mut log = support::Host::started(SEGMENT_BYTES);
     log.birth(GROUP.0, REPLICA.0);
     log.birth(8, 1);
@@ -23,9 +24,9 @@ pub fn indexed() -> (Host, Vec<Segment>) {
         log.settle();
     }
     for segment in [1, 2] {
-        assert!(!log.journal.keep(segment));
+        assert!(!log.journal.pin(segment));
         log.settle();
-        assert!(log.journal.keep(segment));
+        assert!(log.journal.pin(segment));
     }
     let mut host = Host { disk: log.disk, ..Host::default() };
     for (first, last) in [(2, 8), (9, 20)] {
@@ -35,11 +36,11 @@ pub fn indexed() -> (Host, Vec<Segment>) {
             assert_eq!(host.run(), [Output::Written]);
             host.archive.add_outlines(&[Outline::of(&entry)]);
         }
-        assert!(matches!(&host.run()[..], [Output::Stored(segment)] if segment.bytes < 1_000));
+        assert!(matches!(&host.run()[..], [Output::Stored(file)] if file.bytes < 1_000));
     }
-    let segments = host.archive.segments(GROUP).to_vec();
-    assert_eq!(segments[1].shares().iter().map(|share| share.segment).collect::<Vec<_>>(), [1, 2]);
-    (host, segments)
+    let archive_files = host.archive.files(GROUP).to_vec();
+    assert_eq!(archive_files[1].shares().iter().map(|share| share.segment).collect::<Vec<_>>(), [1, 2]);
+    (host, archive_files)
 }
 
 impl Host {
@@ -50,22 +51,22 @@ impl Host {
     /// Lets enough time pass for all trims.
     pub fn tend(&mut self) -> Vec<Output> {
         let turn = |turn| {
-            self.archive.tend_kept(Mono(0).plus(Millis(turn * DELAY.0)), DELAY, false);
+            self.archive.tend_pinned(Mono(0).plus(Millis(turn * DELAY.0)), DELAY, false);
             self.run()
         };
         (0..5).flat_map(turn).collect()
     }
 
     fn keeps(&self, bytes: &[u8]) -> bool {
-        let mut files = [1, 2].into_iter().filter_map(|segment| self.disk.content(FileId::Kept(segment)));
+        let mut files = [1, 2].into_iter().filter_map(|segment| self.disk.content(FileId::Pinned(segment)));
         files.any(|file| file.windows(bytes.len()).any(|found| found == bytes))
     }
 }
 
 #[test]
 fn entries_come_back_by_index_offset_and_time_also_after_trimming() {
-    let (host, segments) = indexed();
-    let (mut host, adopted) = host.restart(segments);
+    let (host, archive_files) = indexed();
+    let (mut host, adopted) = host.restart(archive_files);
     assert_eq!(adopted, Ok(()));
     for trimmed in [false, true] {
         assert_eq!(host.keeps(SECRET), !trimmed);
@@ -96,11 +97,11 @@ fn deleted_entries_leave_a_shared_file_and_the_file_goes_with_its_last_owner() {
 
 #[test]
 fn the_next_process_trims_only_what_has_changed() {
-    let (mut host, segments) = indexed();
+    let (mut host, archive_files) = indexed();
     host.retire();
     host.tend();
-    host.disk.edit(FileId::Kept(2), |file| file[4_096..][..SECRET.len()].copy_from_slice(SECRET));
-    let (mut host, _) = host.restart(segments[1..].to_vec());
+    host.disk.edit(FileId::Pinned(2), |file| file[4_096..][..SECRET.len()].copy_from_slice(SECRET));
+    let (mut host, _) = host.restart(archive_files[1..].to_vec());
     host.retire();
     assert_eq!(host.tend(), []);
     assert!(!host.keeps(&[8; 64]) && host.keeps(SECRET));
@@ -118,8 +119,8 @@ fn nothing_goes_while_a_checkpoint_is_not_loaded() {
 
 #[test]
 fn a_damaged_index_prevents_trimming() {
-    let (mut host, segments) = indexed();
-    host.disk.edit(segments[0].file(GROUP, REPLICA), |file| file[120] ^= 1);
+    let (mut host, archive_files) = indexed();
+    host.disk.edit(archive_files[0].file(GROUP, REPLICA), |file| file[120] ^= 1);
     host.retire();
     assert!(matches!(host.tend()[..], [Output::IndexDamaged { group: GROUP, .. }]));
     assert!(host.keeps(&[8; 64]));
@@ -127,17 +128,17 @@ fn a_damaged_index_prevents_trimming() {
 
 #[test]
 fn a_damaged_or_short_or_missing_kept_segment_is_named() {
-    let (mut host, segments) = indexed();
+    let (mut host, archive_files) = indexed();
     let batch = entry(4).data;
-    host.disk.edit(FileId::Kept(1), |file| {
+    host.disk.edit(FileId::Pinned(1), |file| {
         let at = file.windows(64).position(|found| *found == batch[..64]).expect("it is there");
         file[at - 20] ^= 1;
     });
     assert!(host.read((2, 20), None, 4 << 20) == Ok(entries(2, 3)) && host.read((5, 5), None, 1) == Ok(entries(5, 5)));
-    assert!(host.read((4, 20), None, 1).is_err_and(|why| why.starts_with(&FileId::Kept(1).name())));
-    host.disk.edit(FileId::Kept(2), |file| file.truncate(9_000));
-    let (mut host, adopted) = host.restart(segments.clone());
+    assert!(host.read((4, 20), None, 1).is_err_and(|why| why.starts_with(&FileId::Pinned(1).name())));
+    host.disk.edit(FileId::Pinned(2), |file| file.truncate(9_000));
+    let (mut host, adopted) = host.restart(archive_files.clone());
     assert!(adopted.is_err_and(|why| why.contains("2 has 9000 bytes")) && host.read((20, 20), None, 1).is_err());
-    host.disk.delete(FileId::Kept(2));
-    assert_eq!(host.restart(segments).1, Err(format!("{} is missing", FileId::Kept(2).name())));
+    host.disk.delete(FileId::Pinned(2));
+    assert_eq!(host.restart(archive_files).1, Err(format!("{} is missing", FileId::Pinned(2).name())));
 }

@@ -1,4 +1,7 @@
-//! How entries lie in a segment.
+//! Defines the format of an archive file.
+//!
+//! A reader has to find an entry by index, offset or time without reading the whole file, and has to notice damage. So
+//! each file has a sparse index, and each record has a checksum.
 //!
 //! ```text
 //! head    "musterAR", format u32, CRC u32, group u64, replica u64, first index u64, zeros up to 64 bytes
@@ -9,12 +12,12 @@
 //! state   a record of its own kind: what the partition was before the first entry, for replicas that begin with it
 //! ```
 //!
-//! A compacted segment has only batches, with gaps between their indexes and offsets, and an empty state. In its head, its
+//! A compacted file has only batches, with gaps between their indexes and offsets, and an empty state. In its head, its
 //! number with the highest bit set stands for the first index.
 //!
-//! An indexed segment has no records for its entries: they lie in kept segments of the log, as the journal wrote them. A slot
-//! then stands for records without a gap between them, and has an extent instead of a place: segment u64, offset u32, bytes
-//! u32, and a byte that is 1 if it continues a run.
+//! An indexed file has no records for its entries: they lie in pinned WAL segments, as the journal wrote them. A slot
+//! then stands for records without a gap between them, and has an extent instead of a place: WAL segment u64, offset
+//! u32, bytes u32, and a byte that is 1 if it continues a run.
 //!
 //! Numbers are little-endian, checksums CRC-32C. Those of records begin with the checksum of the head, so that no record of
 //! another file is taken for one of this.
@@ -44,10 +47,10 @@ const SLOT_SIZES: (usize, usize) = (32, 41);
 /// Larger payloads are handed to the disk as they are.
 const COPY_BYTES_MAX: usize = 4_096;
 
-/// A file with some of a partition's entries, which never changes.
+/// An immutable file for a range of one partition's entries.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct Segment {
-    /// Indexes of its entries.
+pub struct ArchiveFile {
+    /// The index of its first entry.
     #[n(0)]
     pub first: u64,
     #[n(1)]
@@ -58,7 +61,7 @@ pub struct Segment {
     /// Offset after the last record.
     #[n(3)]
     pub next_offset: i64,
-    /// Of its records, in milliseconds since 1970.
+    /// The greatest timestamp of its records, in milliseconds since 1970.
     #[n(4)]
     pub max_timestamp: i64,
     /// Size of the file.
@@ -76,18 +79,18 @@ pub struct Segment {
     /// Greatest timestamp of its first batch.
     #[n(9)]
     pub first_timestamp: i64,
-    /// Of a compacted one, the number of its file. Its first indexes and offsets may be missing in it; the last ones never are.
+    /// The number of a compacted file. Such a file may lack its first indexes and offsets, but never its last ones.
     #[n(10)]
     pub number: Option<u64>,
-    /// Of an indexed one, the kept segments of the log that hold its entries.
+    /// The parts of pinned WAL segments that hold the entries of an indexed file.
     #[n(11)]
-    pub kept: Option<Vec<Share>>,
+    pub shares: Option<Vec<Share>>,
 }
 
-/// The part that a [`Segment`] has in a kept segment of the log.
+/// The part that an [`ArchiveFile`] has in a pinned WAL segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Share {
-    /// The number of the kept segment.
+    /// The number of the pinned WAL segment.
     #[n(0)]
     pub segment: u64,
     /// The bytes of its records there.
@@ -98,17 +101,17 @@ pub struct Share {
     pub end: u64,
 }
 
-impl Segment {
+impl ArchiveFile {
     /// Whether it holds what compaction has left, and not entries of Raft's log.
     #[must_use]
     pub fn is_compacted(&self) -> bool {
         self.number.is_some()
     }
 
-    /// Its parts of kept segments; none unless it is indexed.
+    /// Its parts of pinned WAL segments; none unless it is indexed.
     #[must_use]
     pub fn shares(&self) -> &[Share] {
-        self.kept.as_deref().unwrap_or_default()
+        self.shares.as_deref().unwrap_or_default()
     }
 
     /// The bytes of its file and of its shares.
@@ -122,7 +125,7 @@ impl Segment {
         (self.index_at, (self.state_at - self.index_at) as usize)
     }
 
-    /// Its file.
+    /// Its name on the disk.
     #[must_use]
     pub fn file(&self, group: GroupId, replica: ReplicaId) -> FileId {
         match self.number {
@@ -137,7 +140,7 @@ impl Segment {
     }
 }
 
-/// One place in a segment.
+/// One element of an archive file's index.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Slot<Place = u64> {
     pub index: u64,
@@ -146,7 +149,7 @@ pub(crate) struct Slot<Place = u64> {
     pub at: Place,
 }
 
-/// The slots of a segment.
+/// The slots of an archive file.
 #[derive(Debug)]
 pub(crate) enum Index {
     Places(Vec<Slot>),
@@ -258,7 +261,7 @@ pub(crate) enum Parsed {
     Entry(Entry),
     /// The index of the file: its entries end here.
     Index,
-    /// The record takes so many bytes, and fewer are here.
+    /// The input ends within a record of this many bytes.
     Short(usize),
     Damaged,
 }
@@ -304,22 +307,22 @@ pub(crate) fn parse_state(seed: u32, bytes: &Bytes) -> Option<Bytes> {
     sound.then(|| bytes.slice(RECORD_HEAD_BYTES..))
 }
 
-/// Puts a segment together, piece by piece.
+/// Puts an archive file together, piece by piece.
 #[derive(Debug)]
 pub(crate) struct Builder {
     state: Bytes,
     head: Vec<u8>,
     seed: u32,
-    pub segment: Segment,
+    pub archive_file: ArchiveFile,
     slots: Vec<Slot>,
-    /// Of an indexed segment: the extent of each entry, and the slots so far.
+    /// The extent of each entry, if the file is an indexed one.
     extents: Vec<Extent>,
     extent_slots: Vec<Slot<Extent>>,
 }
 
 impl Builder {
     pub(crate) fn new(group: GroupId, replica: ReplicaId, (first, base_offset): (u64, i64), state: Bytes) -> Builder {
-        let segment = Segment {
+        let archive_file = ArchiveFile {
             first,
             last: first - 1,
             base_offset,
@@ -331,29 +334,29 @@ impl Builder {
             batch_bytes: 0,
             first_timestamp: i64::MIN,
             number: None,
-            kept: None,
+            shares: None,
         };
         let (head, seed) = (head(group, replica, first), seed(group, replica, first));
-        Builder { state, head, seed, segment, slots: Vec::new(), extents: Vec::new(), extent_slots: Vec::new() }
+        Builder { state, head, seed, archive_file, slots: Vec::new(), extents: Vec::new(), extent_slots: Vec::new() }
     }
 
-    /// Makes it an indexed segment of the entries at these extents.
+    /// Makes it an indexed file of the entries at these extents.
     pub(crate) fn indexed(mut self, extents: Vec<Extent>) -> Builder {
         let share = |extents: &[Extent]| Share {
             segment: extents[0].segment,
             bytes: extents.iter().map(|it| u64::from(it.bytes)).sum(),
             end: extents[extents.len() - 1].range().end,
         };
-        self.segment.kept = Some(extents.chunk_by(|one, next| one.segment == next.segment).map(share).collect());
+        self.archive_file.shares = Some(extents.chunk_by(|one, next| one.segment == next.segment).map(share).collect());
         Builder { extents, ..self }
     }
 
-    /// Adds the next entry to an indexed segment. Returns whether that was the last.
+    /// Adds the next entry to an indexed file. Returns whether that was the last.
     pub(crate) fn add_outline(&mut self, outline: &Outline) -> bool {
-        assert_eq!(outline.index(), self.segment.last + 1, "an index has no gaps");
-        self.segment.last += 1;
-        let position = (self.segment.last - self.segment.first) as usize;
-        let (at, base_offset) = (self.extents[position], self.segment.next_offset);
+        assert_eq!(outline.index(), self.archive_file.last + 1, "an index has no gaps");
+        self.archive_file.last += 1;
+        let position = (self.archive_file.last - self.archive_file.first) as usize;
+        let (at, base_offset) = (self.extents[position], self.archive_file.next_offset);
         let max_timestamp = self.count(outline.header());
         let takes = |last: Extent| {
             last.segment == at.segment && last.range().end == at.range().start && u64::from(last.bytes) < SLOT_BYTES
@@ -370,15 +373,15 @@ impl Builder {
 
     pub(crate) fn compacted(group: GroupId, replica: ReplicaId, begins: (u64, i64), number: u64) -> Builder {
         let plain = Builder::new(group, replica, begins, Bytes::new());
-        let segment = Segment { number: Some(number), ..plain.segment };
-        let identity = segment.identity();
-        Builder { head: head(group, replica, identity), seed: seed(group, replica, identity), segment, ..plain }
+        let archive_file = ArchiveFile { number: Some(number), ..plain.archive_file };
+        let identity = archive_file.identity();
+        Builder { head: head(group, replica, identity), seed: seed(group, replica, identity), archive_file, ..plain }
     }
 
     /// The bytes of the next entries, with the head before the first, index and state behind the last, and where they go.
     pub(crate) fn add(&mut self, entries: &[Entry], last: bool) -> (u64, Vec<Bytes>) {
         let (mut parts, mut buffer) = (Vec::new(), BytesMut::new());
-        let mut at = self.segment.bytes;
+        let mut at = self.archive_file.bytes;
         if at == HEAD_BYTES {
             buffer.put_slice(&self.head);
             at = 0;
@@ -395,9 +398,9 @@ impl Builder {
         }
         if last {
             let index = self.index();
-            self.segment.index_at = self.segment.bytes;
-            self.segment.state_at = self.segment.index_at + index.len() as u64;
-            self.segment.bytes = self.segment.state_at + (RECORD_HEAD_BYTES + self.state.len()) as u64;
+            self.archive_file.index_at = self.archive_file.bytes;
+            self.archive_file.state_at = self.archive_file.index_at + index.len() as u64;
+            self.archive_file.bytes = self.archive_file.state_at + (RECORD_HEAD_BYTES + self.state.len()) as u64;
             buffer.put_slice(&index);
             buffer.put_slice(&record_head(self.seed, (0, 0, STATE_KIND), &self.state));
             buffer.put_slice(&self.state);
@@ -408,13 +411,13 @@ impl Builder {
 
     /// Enters the next record into the index.
     pub(crate) fn note(&mut self, entry: &Entry) {
-        let segment = &mut self.segment;
-        if self.slots.last().is_none_or(|slot| segment.bytes - slot.at >= SLOT_BYTES) {
-            let (index, base_offset, at) = (entry.index, segment.next_offset, segment.bytes);
+        let archive_file = &mut self.archive_file;
+        if self.slots.last().is_none_or(|slot| archive_file.bytes - slot.at >= SLOT_BYTES) {
+            let (index, base_offset, at) = (entry.index, archive_file.next_offset, archive_file.bytes);
             self.slots.push(Slot { index, base_offset, max_timestamp: i64::MIN, at });
         }
-        self.segment.last = entry.index;
-        self.segment.bytes += (RECORD_HEAD_BYTES + entry.data.len()) as u64;
+        self.archive_file.last = entry.index;
+        self.archive_file.bytes += (RECORD_HEAD_BYTES + entry.data.len()) as u64;
         let max_timestamp = self.count(header_of(entry));
         if let Some(slot) = self.slots.last_mut() {
             slot.max_timestamp = slot.max_timestamp.max(max_timestamp);
@@ -423,13 +426,13 @@ impl Builder {
 
     /// Counts the next entry if it is a batch. Returns its greatest timestamp.
     fn count(&mut self, header: Option<BatchHeader>) -> i64 {
-        let (segment, Some(header)) = (&mut self.segment, header) else { return i64::MIN };
-        if segment.batch_bytes == 0 {
-            segment.first_timestamp = header.max_timestamp;
+        let (archive_file, Some(header)) = (&mut self.archive_file, header) else { return i64::MIN };
+        if archive_file.batch_bytes == 0 {
+            archive_file.first_timestamp = header.max_timestamp;
         }
-        segment.next_offset = header.last_offset() + 1;
-        segment.batch_bytes += header.bytes as u64;
-        segment.max_timestamp = segment.max_timestamp.max(header.max_timestamp);
+        archive_file.next_offset = header.last_offset() + 1;
+        archive_file.batch_bytes += header.bytes as u64;
+        archive_file.max_timestamp = archive_file.max_timestamp.max(header.max_timestamp);
         header.max_timestamp
     }
 
@@ -446,7 +449,7 @@ impl Builder {
             payload.put_u32_le(slot.at.bytes);
             payload.put_u8(slot.at.continues.into());
         }
-        let kind = if self.segment.kept.is_some() { EXTENTS_KIND } else { INDEX_KIND };
+        let kind = if self.archive_file.shares.is_some() { EXTENTS_KIND } else { INDEX_KIND };
         [&record_head(self.seed, (0, 0, kind), &payload)[..], &payload].concat()
     }
 }

@@ -1,4 +1,5 @@
-//! The calls with which the archiver keeps segments of the log instead of copying their entries.
+//! Copying entries to the archive writes them a second time. With these calls, the archiver pins their WAL segment
+//! instead.
 
 use std::collections::BTreeMap;
 
@@ -38,29 +39,29 @@ impl Journal {
         self.running().is_some_and(|running| segment < running.writer.durable_end().segment)
     }
 
-    /// Gives a sealed segment of the log the second name [`crate::FileId::Kept`]. Returns whether that name is durable: ask
-    /// again until it is.
-    pub fn keep(&mut self, segment: u64) -> bool {
+    /// Pins a sealed WAL segment with the hard link [`crate::FileId::Pinned`]. Returns whether the link is durable. The
+    /// caller asks again until it is.
+    pub fn pin(&mut self, segment: u64) -> bool {
         assert!(self.is_sealed(segment), "segment {segment} may still change");
-        let mut kept = false;
-        self.run(|running, io| kept = running.pool.keep(segment, io));
-        kept
+        let mut pinned = false;
+        self.run(|running, io| pinned = running.pool.pin(segment, io));
+        pinned
     }
 
-    /// Whether the disk is at work on a second name.
+    /// Whether a hard link is being created or removed.
     #[must_use]
     pub fn is_linking(&self) -> bool {
         self.io.under_way().any(|purpose| matches!(purpose, Purpose::SegmentLink(_)))
     }
 
-    /// Whether the disk is too full even for the second name of a segment.
+    /// Whether the disk is too full even for the hard link of a segment.
     #[must_use]
     pub fn link_failed_on_full_disk(&self) -> bool {
         self.io.starved().any(|purpose| matches!(purpose, Purpose::SegmentLink(_)))
     }
 
     /// Takes back a retired segment that no durable checkpoint names, and that nobody reads.
-    pub fn free_kept(&mut self, segment: u64) {
-        self.run(|running, io| running.pool.free_kept(segment, io));
+    pub fn free_pinned(&mut self, segment: u64) {
+        self.run(|running, io| running.pool.free_pinned(segment, io));
     }
 }
