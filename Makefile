@@ -204,7 +204,7 @@ test-long: test-programs
 	@scripts/setup --s3 || echo "the test with SeaweedFS will fail; the others do not need it"
 	@$(INSTALL_REFERENCES)
 	@$(RUN_TESTS) --suite long; long=$$?; \
-		$(RUN_TESTS) -p testkit -p muster cluster::access:: cluster::beam:: cluster::operate:: compose::compared:: && exit $$long
+		$(RUN_TESTS) -p testkit -p compose cluster::access:: cluster::beam:: cluster::operate:: compared:: && exit $$long
 
 ## make test-vms   images, programs, networks, disks and failover with real guests; `make test` has a short form
 .PHONY: test-vms

@@ -6,14 +6,12 @@
 //! - [`cli`]: clap commands from the registry, and the input that a command line stands for.
 //! - [`render`]: outputs as tables for people or JSON, YAML and CSV for programs.
 //! - [`http`]: how an input travels in a request, both ways.
-//! - [`files`]: local files, within bounds and however they were saved.
 //! - [`pages`]: lists that take several answers, put together.
 //!
 //! Invariant: nothing here knows any one operation.
 
 pub mod cli;
 pub mod csv_table;
-pub mod files;
 mod habits;
 pub mod http;
 pub mod limits;

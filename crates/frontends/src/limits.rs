@@ -17,8 +17,6 @@ pub const API_WEBSOCKET_MESSAGE_BYTES_MAX: usize = 16 << 10;
 pub const API_WEBSOCKET_WINDOW: u64 = 32;
 /// A WebSocket is closed if its client sends nothing, or reads nothing, for this long.
 pub const API_WEBSOCKET_SILENCE_MAX: Millis = Millis(90_000);
-/// Size of a manifest, or another text file that the command line reads.
-pub const TEXT_FILE_BYTES_MAX: u64 = 2 << 20;
 /// Size of a report that `muster recover --others` reads.
 pub const RECOVERY_REPORT_BYTES_MAX: u64 = 64 << 20;
 // A compressed record may have 64 MiB. JSON can double that, and `--format` repeats it.

@@ -11,9 +11,8 @@ use std::path::Path;
 use clap::{Arg, ArgAction};
 use rpc::{Local, Spec};
 use serde_json::{Value, json};
-
-use crate::files;
-use crate::limits::TEXT_FILE_BYTES_MAX;
+use textfiles::files;
+use textfiles::limits::TEXT_FILE_BYTES_MAX;
 
 /// The id of `--env-file`, which has no field of its own.
 pub(crate) const ENV_FILE: &str = "env_file";

@@ -25,7 +25,7 @@ fn named_zone(name: &str) -> Option<TimeZone> {
     let file = Path::new(ZONES).join(name);
     match name {
         "" | "UTC" => Some(TimeZone::UTC),
-        _ if file.is_file() => TimeZone::tzif(name, &crate::files::read_small(file).ok()?).ok(),
+        _ if file.is_file() => TimeZone::tzif(name, &textfiles::files::read_small(file).ok()?).ok(),
         _ => TimeZone::posix(name).ok(),
     }
 }

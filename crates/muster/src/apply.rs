@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::activity::during;
 use crate::client::Client;
 use crate::requests::{REGISTRY, decode};
-use crate::{compose, output, remote, terminal};
+use crate::{output, remote, terminal};
 
 const PLAN: &str = "manifest.plan";
 /// A long file runs into rate limits.

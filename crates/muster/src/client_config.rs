@@ -43,7 +43,7 @@ fn save(directory: &Path, stem: &str, pem: &str, mode: u32) -> io::Result<PathBu
             Ok(mut file) => return file.write_all(pem.as_bytes()).map(|()| path),
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
             Err(_)
-                if path.is_file() && frontends::files::read_small(&path).is_ok_and(|there| there == pem.as_bytes()) =>
+                if path.is_file() && textfiles::files::read_small(&path).is_ok_and(|there| there == pem.as_bytes()) =>
             {
                 return Ok(path);
             }

@@ -10,7 +10,6 @@ mod client;
 mod client_config;
 mod command;
 mod completion;
-mod compose;
 mod console;
 mod demo;
 mod dev;

@@ -101,8 +101,8 @@ fn earlier(report: &Report) -> String {
 /// Another survivor's report, as `--output json` prints it.
 pub(crate) fn read(path: &PathBuf) -> anyhow::Result<Report> {
     let text = std::fs::File::open(path)
-        .and_then(|file| frontends::files::read_at_most(file, frontends::limits::RECOVERY_REPORT_BYTES_MAX))
-        .and_then(|bytes| frontends::files::text(&bytes))
+        .and_then(|file| textfiles::files::read_at_most(file, frontends::limits::RECOVERY_REPORT_BYTES_MAX))
+        .and_then(|bytes| textfiles::files::text(&bytes))
         .with_context(|| format!("cannot read {}", path.display()))?;
     let what = "is not a report: make one on the other survivor with `muster recover --data-dir DIR --output json`";
     serde_json::from_str(&text).with_context(|| format!("{} {what}", path.display()))

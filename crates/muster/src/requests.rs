@@ -7,11 +7,12 @@
 use std::sync::LazyLock;
 
 use base::ErrorCode;
+use operations::Diagnosis;
 use operations::outputs::{
     AcceptedInput, AppStep, Caller, ClusterStatus, CommandData, ConsoleData, GrantedLease, ImageDetails, ImageStep,
     IssuedLogin, JoinToken, RecordView, StartedLogin, VmDetails, VmStep,
 };
-use operations::{ConsoleLine, Diagnosis, Ports};
+use ports::{ConsoleLine, Ports};
 use rpc::{OpError, Registry, Spec};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};

@@ -12,6 +12,7 @@ use itertools::Itertools;
 use node::{Config, ConfigError, Node, SETTINGS};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
+use tracing::subscriber::set_global_default;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::writer::{MakeWriter, MakeWriterExt};
 use tracing_subscriber::{EnvFilter, reload};
@@ -165,12 +166,13 @@ fn start_logging(output: impl for<'a> MakeWriter<'a> + Send + Sync + 'static) ->
     let told = std::env::var(LOG_ENV).unwrap_or_default();
     let filter = log_filter(&told).map_err(|problem| misuse(format!("{LOG_ENV}={told}: {problem}")))?;
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(output.and(|| node::RecentLog));
+    // Unlike `try_init()`, this does not forward the records of the crate `log`, in which libraries quote their traffic.
     let started = match log_format().as_str() {
         "" | "text" => {
             let log =
                 log.fmt_fields(crate::escape::LogFields).with_ansi(terminal::shows_colours()).with_filter_reloading();
             let filter = log.reload_handle();
-            log.try_init().map(|()| log_level_setter(filter, told))
+            set_global_default(log.finish()).map(|()| log_level_setter(filter, told))
         }
         "json" => {
             log_panics();
@@ -181,7 +183,7 @@ fn start_logging(output: impl for<'a> MakeWriter<'a> + Send + Sync + 'static) ->
                 .map_event_format(crate::escape::LogLine)
                 .with_filter_reloading();
             let filter = log.reload_handle();
-            log.try_init().map(|()| log_level_setter(filter, told))
+            set_global_default(log.finish()).map(|()| log_level_setter(filter, told))
         }
         other => return Err(misuse(format!("{LOG_FORMAT_ENV} must be text or json, is {other:?}"))),
     };

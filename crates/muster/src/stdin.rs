@@ -8,9 +8,9 @@ use std::io::{self, BufRead, ErrorKind, Read};
 use base::ErrorCode;
 use base::limits::{KV_VALUE_BYTES_MAX, LARGE_BATCH_BYTES_MAX};
 use data_encoding::BASE64;
-use frontends::files;
 use rpc::{OpError, Spec, human};
 use serde_json::Value;
+use textfiles::files;
 
 /// Size of a token, a password or a URL.
 const WORD_BYTES_MAX: u64 = 64 << 10;
@@ -28,7 +28,7 @@ pub(crate) fn fill(spec: &Spec, mut input: Value, stdin: impl BufRead) -> Result
     let by_line = input["lines"] == true;
     let in_base64 = input["encoding"] == "base64";
     let bytes = if by_line { with_plain_line_ends(bytes)? } else { bytes };
-    input[field] = match operations::plain_text(&bytes) {
+    input[field] = match records::plain_text(&bytes) {
         // The program `base64` wraps its output.
         Some(text) if in_base64 && !by_line => text.trim_start_matches('\u{feff}').split_whitespace().collect(),
         Some(text) => text.to_owned(),

@@ -433,7 +433,7 @@ impl DataDir {
 
 /// Reads a small file.
 pub(crate) fn read_if_exists(path: &Path) -> Result<Option<Vec<u8>>, NodeError> {
-    match frontends::files::read_small(path) {
+    match textfiles::files::read_small(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         read => read.map(Some).map_err(NodeError::file("read", path)),
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::{ErrorCode, Millis};
 use engine::{Reply, Request, RequestError, Target};
-use operations::{GetCertificate, GetHealth, GetHostReports, HealthReport, HostReports, Hosts};
+use ports::{GetCertificate, GetHealth, GetHostReports, HealthReport, HostReports, Hosts};
 use runtime::Clock;
 use workers::{Attachments, Services};
 
@@ -45,7 +45,7 @@ impl Health {
             return Err(internal("the node's core sent an unexpected answer".into()));
         };
         let served = <dyn Hosts>::call(&self.services, self.handle.me(), deadline, GetCertificate).await?;
-        let load = <dyn Hosts>::call(&self.services, self.handle.me(), deadline, operations::GetLoad).await?;
+        let load = <dyn Hosts>::call(&self.services, self.handle.me(), deadline, ports::GetLoad).await?;
         let mut report = HealthReport {
             disk_used_bytes: load.now.disk_used_bytes,
             disk_free_bytes: load.now.disk_free_bytes,
@@ -53,12 +53,17 @@ impl Health {
             disk_full: status.disk_full,
             certificate: served.certificate,
             system_time,
-            damaged: status.groups.iter().filter(|view| view.lost.is_some()).map(|view| view.group).collect(),
+            damaged: status
+                .groups
+                .iter()
+                .filter(|view| view.lost.is_some())
+                .map(|view| view.group)
+                .collect(),
             beam_problems: self.attachments.problems(),
             expiring_secrets: operations::expiring_secrets(&self.handle.metadata(), &self.vault, Clock.now().wall),
             ..HealthReport::default()
         };
-        let request = operations::GetFiles { with_journal: true };
+        let request = ports::GetFiles { with_journal: true };
         if report.is_filling()
             && let Ok(files) = <dyn Hosts>::call(&self.services, self.handle.me(), deadline, request).await
         {

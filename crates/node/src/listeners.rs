@@ -9,7 +9,7 @@ use engine::{Reply, Request, Target};
 use frontends::rest::{self, Probes, Readiness, RestFrontend, Served, ServerLimits, serve, serve_service};
 use futures::future::{BoxFuture, join_all};
 use kafka::{Listener, ListenerConfig, check_overcommit};
-use operations::Ports;
+use ports::Ports;
 use rpc::Pipeline;
 use runtime::{CancellationToken, Registry, Supervisor, TaskFailure, TaskResult};
 use tokio::net::{TcpListener, UnixListener};
@@ -124,7 +124,7 @@ impl Listeners {
     /// Serves all until `stop`. The returned token is cancelled once the API has let its calls end.
     pub fn serve(
         self,
-        images: Arc<dyn operations::Images>,
+        images: Arc<dyn ports::Images>,
         vault: Vault,
         scraper: Scraper,
         host_names: Vec<String>,

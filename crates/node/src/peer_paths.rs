@@ -1,8 +1,7 @@
 //! Tells `node peers` by which path this node sends bulk data.
 
-use operations::GetPeerPaths;
+use ports::GetPeerPaths;
 use transport::Transport;
-
 use workers::Services;
 
 pub(crate) fn serve(services: &Services, transport: Transport) {

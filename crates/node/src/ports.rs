@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use kafka::{PartitionReader, PendingReply};
 use metadata::Metadata;
-use operations::{ConsoleFrom, ConsoleLine, ConsoleLog, Core, LineStream, Random, TaskView, Tasks};
+use ports::{ConsoleFrom, ConsoleLine, ConsoleLog, Core, LineStream, Random, TaskView, Tasks};
 use tokio::sync::watch;
 
 use crate::handle::NodeHandle;

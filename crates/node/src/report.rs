@@ -7,12 +7,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use operations::limits::RECENT_LOG_BYTES_MAX;
-use operations::{GetNodeReport, NodeReport};
 use parking_lot::Mutex;
+use ports::{GetNodeReport, NodeReport};
+use workers::Services;
 
 use crate::config::Config;
 use crate::metrics::Scraper;
-use workers::Services;
 
 /// With the log, this fits into a message between nodes.
 const METRICS_BYTES_MAX: usize = 2 << 20;

@@ -134,7 +134,7 @@ fn failure(error: RequestError) -> Error {
 #[derive(Default)]
 pub(crate) struct RecordDecoder(schemas::decoder::Decoder);
 
-impl operations::Decoder for RecordDecoder {
+impl ports::Decoder for RecordDecoder {
     fn decode(
         &self,
         store: metadata::schemas::Store,

@@ -7,7 +7,7 @@ use auth::Identity;
 use auth::sso::{Callback, Challenge, Provider, Subject};
 use base::ErrorCode;
 use futures::future::BoxFuture;
-use operations::{Issuers, SsoClient};
+use ports::{Issuers, SsoClient};
 use rpc::OpError;
 use runtime::{Clock, TaskFailure, TaskResult};
 use sso::limits::SSO_KEYS_REFRESH;

@@ -10,15 +10,15 @@ use futures::future::{ready, try_join_all};
 use futures::stream::{iter, once, select_all, try_unfold};
 use futures::{StreamExt, TryStreamExt};
 use jiff::Timestamp;
+use ports::Ports;
+use records::RecordView;
 use rpc::{Call, Example, Local, Method, OpError, Operation, Permission, READ_ERRORS, Scope, Typed, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::Ports;
 use crate::common::{latest, moment};
 use crate::topic::consume::{ERRORS, read_range};
 use crate::topic::position::ends;
-use crate::topic::records::RecordView;
 
 const TAIL_DEFAULT: u32 = 100;
 /// Records that are searched at once, going backwards.

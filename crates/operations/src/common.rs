@@ -1,49 +1,20 @@
 //! What several operations share.
 
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
-use std::ops::Bound;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::limits::NODE_UNREACHABLE_AFTER;
 use base::{ErrorCode, GroupId, Mesh, Millis, Mono, NodeId, Wall};
-use engine::{NodeStatus, Reply, Request, RequestError, Target};
+use engine::{GroupView, NodeStatus, Reply, Request, RequestError, Target};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Either, join_all, select};
 use metadata::{Command, CommandResult, Metadata, NodeRecord, OnceKey};
+use ports::{Ports, failure, unexpected};
 use rpc::{Call, OpError, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::limits::API_LIST_BYTES_MAX;
-use crate::{Ports, Stragglers};
-
-/// The rows of a list that fit into one answer, which counts them by their `size` in bytes, and the `key` of the last
-/// one if there are more. One row always fits.
-pub(crate) fn page<T, K>(
-    rows: impl Iterator<Item = T>,
-    limit: Option<u32>,
-    size: impl Fn(&T) -> usize,
-    key: impl Fn(&T) -> K,
-) -> (Vec<T>, Option<K>) {
-    let limit = limit.map_or(usize::MAX, |limit| limit as usize);
-    let mut page = Vec::new();
-    let mut bytes = 0;
-    for row in rows {
-        bytes += size(&row);
-        if page.len() >= limit || (bytes > API_LIST_BYTES_MAX && !page.is_empty()) {
-            let next = page.last().map(key);
-            return (page, next);
-        }
-        page.push(row);
-    }
-    (page, None)
-}
-
-/// The range of keys that a list continues with: those after `last`, or all.
-pub(crate) fn keys_after<K>(last: Option<K>) -> (Bound<K>, Bound<K>) {
-    (last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded)
-}
+use crate::stragglers::Stragglers;
 
 // The output of operations that only confirm a name. A doc comment would become part of their schemas.
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -72,23 +43,7 @@ const SILENT_WAIT: Millis = Millis(300);
 /// How much of a call's time is kept for putting the answer together.
 const ANSWER_RESERVE: Millis = Millis(100);
 
-/// A core's refusal as an operation's failure.
-pub(crate) fn failure(error: RequestError) -> OpError {
-    let general = matches!(
-        error.code,
-        ErrorCode::NoLeader
-            | ErrorCode::NotLeader
-            | ErrorCode::Busy
-            | ErrorCode::DeadlineExceeded
-            | ErrorCode::LeaderChanged
-            | ErrorCode::DiskFull
-            | ErrorCode::Unreachable
-    );
-    let failed = OpError::new(error.code, error.message);
-    if general { failed.hint(rpc::remedy(error.code)) } else { failed }
-}
-
-/// Like [`crate::Core::request`], with the epoch of the caller's VM if it has one. Every change goes through here.
+/// Like [`ports::Core::request`], with the epoch of the caller's VM if it has one. Every change goes through here.
 pub(crate) fn ask_core(
     call: &Call<Ports>,
     target: Target,
@@ -357,11 +312,6 @@ pub(crate) fn find_node(metadata: &Metadata, wanted: &str) -> Result<NodeId, OpE
     }
 }
 
-/// A member's name; its id if it is not (or no longer) a member.
-pub(crate) fn node_name(metadata: &Metadata, node: NodeId) -> String {
-    metadata.nodes.get(&node).map_or_else(|| format!("#{node}"), |record| record.member.name.clone())
-}
-
 /// Milliseconds from `then` until now, by the wall clock; 0 if it was set back.
 pub(crate) fn age_ms(call: &Call<Ports>, then: Wall) -> u64 {
     u64::try_from(call.clock.now().wall.0.saturating_sub(then.0)).unwrap_or(0)
@@ -402,14 +352,36 @@ pub(crate) fn not_valid(field: &str, reason: impl std::fmt::Display) -> OpError 
     OpError::field(field, format!("is not valid: {reason}"))
 }
 
-pub(crate) fn unexpected() -> OpError {
-    OpError::new(ErrorCode::Internal, "the node's core sent an unexpected answer")
-        .hint("this is a bug in muster: please report it")
+/// The leader's own view of each group, among all answers: of the highest term, if two claim it.
+pub(crate) fn leaders(asked: &[NodeAnswer]) -> BTreeMap<GroupId, (base::NodeId, &GroupView)> {
+    let mut leaders: BTreeMap<GroupId, (base::NodeId, &GroupView)> = BTreeMap::new();
+    for one in asked {
+        let Ok(status) = &one.answer else { continue };
+        for view in status.groups.iter().filter(|view| view.role == "leader") {
+            let newer = leaders.get(&view.group).is_none_or(|(_, other)| other.term < view.term);
+            if newer {
+                leaders.insert(view.group, (status.node, view));
+            }
+        }
+    }
+    leaders
 }
 
-/// `1 node`, `2 nodes`.
-pub(crate) fn count(number: usize, what: &str) -> String {
-    if number == 1 { format!("1 {what}") } else { format!("{number} {what}s") }
+const SECRET_NAME_BYTES_MAX: usize = 128;
+
+/// The name becomes that of a file. An error does not quote it: it may be a value in the wrong place.
+pub(crate) fn check_secret_name(field: &str, name: &str) -> Result<(), OpError> {
+    let inside = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    if name.len() <= SECRET_NAME_BYTES_MAX
+        && name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.chars().all(inside)
+    {
+        return Ok(());
+    }
+    let rule = format!(
+        "must be a name of up to {SECRET_NAME_BYTES_MAX} letters, digits and `._-` that begins with a letter or digit"
+    );
+    Err(OpError::field(field, rule))
 }
 
 #[cfg(test)]

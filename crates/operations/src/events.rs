@@ -7,16 +7,17 @@ use std::sync::Arc;
 use futures::stream::iter;
 use futures::{StreamExt, TryStreamExt};
 use metadata::EVENTS_TOPIC;
+use ports::Ports;
+use records::RecordView;
 use rpc::{Call, Example, Guard, Local, Method, OpError, Operation, READ_ERRORS, Scope, Typed, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::common::{moment, time_text};
+use crate::topic;
 use crate::topic::consume::{ERRORS, read_range};
 use crate::topic::position::ends;
-use crate::topic::records::RecordView;
-use crate::{Ports, topic};
 
 const TAIL_DEFAULT: u32 = 50;
 /// Records that are searched at once, going backwards.

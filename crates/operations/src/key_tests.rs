@@ -8,10 +8,10 @@ use bytes::Bytes;
 use futures::future::LocalBoxFuture;
 use futures::{FutureExt, StreamExt};
 use metadata::{Command, CommandResult, KeyLife};
+use ports::Core;
 use rpc::Output;
 use serde_json::{Value, json};
 
-use crate::Core;
 use crate::testing::{World, call};
 
 #[test]

@@ -20,12 +20,6 @@ pub const VM_SAMPLES_MAX: usize = 720;
 pub const PROCESSES_MAX: u32 = 5_000;
 /// How long `top` measures at most.
 pub const PROCESS_WINDOW_MAX: Millis = Millis(10_000);
-/// Alerts of one kind that hold at a time. Each is an event, and stays in the cluster's state.
-pub const ALERTS_OF_A_KIND_MAX: usize = 256;
-/// Difference between the clocks of two hosts from which the doctor warns.
-pub const CLOCK_SKEW_WARNING: Millis = Millis(1_000);
-/// Difference between the clocks of two hosts from which the doctor reports an error.
-pub const CLOCK_SKEW_ERROR: Millis = Millis(60_000);
 /// Round trip between two nodes from which the doctor warns.
 pub const PEER_ROUND_TRIP_WARNING: Millis = Millis(150);
 /// Median time to write and sync a block from which the doctor warns.
@@ -40,16 +34,6 @@ pub const BUNDLE_EVENTS_MAX: u32 = 1_000;
 pub const BACKUP_DURATION_MAX: Millis = Millis(36_500 * 24 * 3_600_000);
 /// Entries in one list of a manifest.
 pub const MANIFEST_ENTRIES_MAX: usize = 10_000;
-/// Size of a manifest with its aliases expanded.
-pub const MANIFEST_EXPANDED_BYTES_MAX: usize = 16 << 20;
-/// Levels of nesting in a manifest.
-pub const MANIFEST_DEPTH_MAX: usize = 16;
-/// How long an alert must hold, or be gone, before webhooks are told; less if `node_lost_after` is.
-pub const ALERT_DELAY: Millis = Millis(30_000);
-/// Percent of a disk in use at which its alert is raised.
-pub const DISK_ALERT_PERCENT: u64 = 90;
-/// Percent below which that alert is cleared, once webhooks were told of it.
-pub const DISK_ALERT_CLEARED_PERCENT: u64 = 85;
 
 /// A heartbeat that comes this much later than the interval is counted as late.
 pub const HEARTBEAT_LATE_AFTER: Millis = Millis(50);

@@ -51,6 +51,9 @@ fn every_list_continues_where_its_answer_ended() {
         let Some(pages) = spec.pages else { continue };
         paged.push(spec.name);
         let mut input = if spec.requires("name") { json!({ "name": "job0" }) } else { json!({}) };
+        let mut misspelt = input.clone();
+        misspelt["limt"] = 2.into();
+        assert!(world.value(spec.name, misspelt).is_err(), "{}", spec.name);
         let whole = world.value(spec.name, input.clone()).unwrap();
         assert_eq!(whole["next"], Value::Null, "{}", spec.name);
         assert!(whole[pages.rows].as_array().unwrap().len() >= 5, "{whole}");

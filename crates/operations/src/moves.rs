@@ -3,11 +3,11 @@
 use base::{ErrorCode, GroupId, Millis};
 use futures::StreamExt;
 use metadata::Metadata;
+use ports::Ports;
 use rpc::{Call, OpError, Typed, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
 use crate::common::{NodeAnswer, ask_every_node, statuses};
 
 const LOOK_PAUSE: Millis = Millis(1_000);
@@ -62,7 +62,7 @@ where
 
 /// Such as `, 1200 log entries to copy`: how far the new replicas of some groups are behind. Empty if they are not.
 pub(crate) fn backlog(asked: &[NodeAnswer], is_moving: impl Fn(GroupId) -> bool) -> String {
-    let leaders = crate::topic::leaders(asked);
+    let leaders = crate::common::leaders(asked);
     let replicas = statuses(asked).flat_map(|status| &status.groups);
     let new = replicas.filter(|view| matches!(view.role.as_str(), "learner" | "recovering") && is_moving(view.group));
     let behind = new.filter_map(|view| Some(leaders.get(&view.group)?.1.commit.saturating_sub(view.last_index)));

@@ -3,9 +3,8 @@
 
 use auth::{AccessMode, Identity, Principal};
 use metadata::{Command, Metadata};
+use ports::Ports;
 use rpc::{Call, OpError};
-
-use crate::Ports;
 
 fn is_revocable(caller: &Principal) -> bool {
     caller.identity != Identity::Local && *caller != Principal::nobody()
@@ -38,8 +37,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::Core;
     use crate::testing::{World, call};
+    use ports::Core;
 
     struct Outdated(Principal);
 

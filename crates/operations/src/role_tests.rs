@@ -7,11 +7,11 @@ use base::{ErrorCode, NodeId, Wall};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use metadata::{Command, ImageChange, ImageRecord};
+use ports::{Core, Ports};
 use rpc::{Authenticator, Credentials, Guard, Idempotency, OpError, Output, Registry, Spec};
 use serde_json::{Value, json};
 
 use crate::testing::{World, call};
-use crate::{Core, Ports};
 
 static REGISTRY: LazyLock<Arc<Registry<Ports>>> = LazyLock::new(|| Arc::new(crate::registry().unwrap()));
 

@@ -3,15 +3,16 @@
 use std::pin::pin;
 
 use base::{ClusterVersion, Millis, Mono, NodeId};
-use engine::NodeStatus;
+use engine::{NodeStatus, Request};
 use futures::FutureExt;
 use futures::future::{join_all, select, try_join};
 use itertools::Itertools;
 use metadata::{Metadata, NodeRecord};
+use ports::{GetTime, Ports, node_name};
 use rpc::{Call, OpError, human};
 
-use crate::common::{Deadlines, before_deadline, fan_out_deadline, find_node, is_large, node_name, status_of};
-use crate::{GetTime, Ports, Stragglers};
+use crate::common::{Deadlines, before_deadline, fan_out_deadline, find_node, is_large, status_of};
+use crate::stragglers::Stragglers;
 
 /// How much of a call's time is kept for putting the answer together.
 const ANSWER_RESERVE: Millis = Millis(200);
@@ -48,7 +49,7 @@ where
     F: Future<Output = Result<T, engine::RequestError>>,
 {
     if metadata.nodes.is_empty() {
-        return Err(crate::cluster::status::not_a_member_yet(call).await);
+        return Err(not_a_member_yet(call).await);
     }
     let only = only.map(|wanted| find_node(metadata, wanted)).transpose()?;
     let ask = &ask;
@@ -118,4 +119,16 @@ async fn last_heard(call: &Call<Ports>, metadata: &Metadata, node: NodeId) -> St
         Some(ms) => format!("; {name} last heard from it {} ago", human::duration(*ms)),
         None => format!("; {name} has not heard from it since its own start"),
     })
+}
+
+/// The failure of a node that is not a member yet, with the reason.
+pub(crate) async fn not_a_member_yet(call: &Call<Ports>) -> OpError {
+    let status = call.context.core.request(engine::Target::Here, call.deadline, Request::Status).await;
+    let reason = match status {
+        Ok(engine::Reply::Status(status)) => status.reason,
+        Ok(_) => String::new(),
+        Err(error) => error.message,
+    };
+    OpError::new(base::ErrorCode::NoLeader, format!("this node has not joined a cluster yet: {reason}"))
+        .hint("wait until it has joined; its log says what it is waiting for")
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
 
+use auth::Sealed;
 use base::{
     ClusterId, EndpointId, ErrorCode, GroupId, Histogram, Millis, Mono, NodeId, Now, ReplicaId, VmEpoch, VmId, Wall,
 };
@@ -16,11 +17,10 @@ use futures::executor::block_on;
 use futures::future::{BoxFuture, pending, ready};
 use futures::{FutureExt, StreamExt};
 use metadata::{Command, CommandEnvelope, Metadata};
+use ports::{ConsoleFrom, ConsoleLine, ConsoleLog, Core, LineStream, Ports, Random, TaskView, Tasks, Vault};
 use rpc::{Clock, Ended, Invocation, LoopbackOnly, Observer, OpError, Output, Pipeline, Record};
 use serde_json::Value;
 use wire::{Capabilities, Member, NodeAddress, RaftTiming};
-
-use crate::{ConsoleFrom, ConsoleLine, ConsoleLog, Core, LineStream, Ports, Random, TaskView, Tasks};
 
 /// How a node takes questions.
 #[derive(Clone)]
@@ -180,15 +180,15 @@ impl World {
     ) -> Pipeline<Ports> {
         let ports = Ports {
             entrance_ports: [80, 443],
-            decoder: Arc::new(crate::NoDecoder),
+            decoder: Arc::new(ports::NoDecoder),
             core: Arc::clone(self) as Arc<dyn Core>,
             console: Arc::clone(self) as Arc<dyn ConsoleLog>,
-            hosts: Arc::new(crate::NoHosts),
-            images: Arc::new(crate::NoHosts),
+            hosts: Arc::new(ports::NoHosts),
+            images: Arc::new(ports::NoHosts),
             random: Arc::clone(self) as Arc<dyn Random>,
             tasks: Arc::clone(self) as Arc<dyn Tasks>,
-            issuers: Arc::new(crate::NoIssuers),
-            vault: Arc::new(crate::vault::PlainVault),
+            issuers: Arc::new(ports::NoIssuers),
+            vault: Arc::new(PlainVault),
         };
         Pipeline::new(
             registry,
@@ -520,4 +520,24 @@ impl Observer for World {
         self.records.lock().unwrap().push(record.clone());
     }
     fn metrics(&self, _: &Record) {}
+}
+
+/// For tests of operations: it checks the purpose, and hides nothing.
+pub(crate) struct PlainVault;
+
+impl Vault for PlainVault {
+    fn seal<'a>(&'a self, purpose: &'a str, plain: &'a [u8], _: Mono) -> BoxFuture<'a, Result<Sealed, RequestError>> {
+        Box::pin(std::future::ready(Ok(Sealed { key: 0, bytes: [purpose.as_bytes(), plain].concat() })))
+    }
+
+    fn open(&self, purpose: &str, sealed: &Sealed) -> Result<Vec<u8>, RequestError> {
+        sealed
+            .bytes
+            .strip_prefix(purpose.as_bytes())
+            .map_or_else(|| ports::NoVault.open(purpose, sealed), |plain| Ok(plain.to_vec()))
+    }
+
+    fn rotate(&self, _: Mono) -> BoxFuture<'_, Result<u32, RequestError>> {
+        Box::pin(std::future::ready(Ok(0)))
+    }
 }

@@ -557,7 +557,7 @@ fn a_node_that_leaves_already_is_replaced_and_said_again_once_it_is_gone_that_is
     let input = |with: &str| json!({ "node": "node3", "with": with });
     world.value("node.leave", json!({ "node": "node3" })).unwrap();
     assert_eq!(world.value("node.replace", input("node2")).unwrap()["lifecycle"], "leaving");
-    assert_eq!(crate::Core::metadata(&*world).nodes[&NodeId(3)].successor, Some(NodeId(2)));
+    assert_eq!(ports::Core::metadata(&*world).nodes[&NodeId(3)].successor, Some(NodeId(2)));
     assert_eq!(code(world.value("node.replace", input("node1"))), ErrorCode::FailedPrecondition);
 
     assert_eq!(world.apply(Command::ForgetNode { node: NodeId(3) }), CommandResult::Done);

@@ -7,9 +7,8 @@ use serde::Serialize;
 use serde_json::Value;
 use unicode_width::UnicodeWidthChar;
 
-use crate::{Cell, Column};
-
 pub use crate::sizes::{bytes, grouped, limit, mebibytes, size, size_rounded_up};
+use crate::{Cell, Column};
 
 /// A cell that is wider than this does not widen its column; the rest of its row moves to the right instead.
 const COLUMN_WIDTH_MAX: usize = 64;
@@ -196,6 +195,16 @@ pub fn duration(ms: u64) -> String {
         3_600..86_400 => format!("{}h{}m", seconds / 3_600, seconds % 3_600 / 60),
         _ => format!("{}d{}h", seconds / 86_400, seconds % 86_400 / 3_600),
     }
+}
+
+/// `1 node`, `2 nodes`.
+pub fn count(number: usize, what: &str) -> String {
+    if number == 1 { format!("1 {what}") } else { format!("{number} {what}s") }
+}
+
+/// Joins the parts that are not empty.
+pub fn paragraphs(parts: impl IntoIterator<Item = String>) -> String {
+    parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n\n")
 }
 
 #[cfg(test)]

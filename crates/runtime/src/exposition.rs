@@ -1,6 +1,7 @@
 //! The Prometheus text format 0.0.4, written: what a scrape gets.
 //!
 //! A family's lines stand together under its HELP and TYPE, each series once, which is what scrapers insist on.
+//! docs/contribute/dependencies.md says why no library does this.
 
 use std::collections::BTreeSet;
 use std::fmt::{Display, Write};
@@ -96,7 +97,14 @@ impl Exposition {
 impl Family<'_> {
     /// One series of a counter or gauge.
     pub fn sample(&mut self, labels: Labels<'_>, value: f64) {
-        self.rendered(&render_labels(labels), Number(value));
+        debug_assert!(self.kind != Kind::Histogram, "{} is a histogram", self.name);
+        self.text.push_str(self.name);
+        if !labels.is_empty() {
+            self.text.push('{');
+            push_labels(self.text, labels);
+            self.text.push('}');
+        }
+        line(self.text, format_args!(" {}", Number(value)));
     }
 
     /// One series for each value of `label`.
@@ -144,6 +152,8 @@ impl Display for Number {
             value if value.is_nan() => f.write_str("NaN"),
             f64::INFINITY => f.write_str("+Inf"),
             f64::NEG_INFINITY => f.write_str("-Inf"),
+            // Most values are counts, and integers are much faster to print.
+            value if f64::from(value as u32) == value => (value as u32).fmt(f),
             value => value.fmt(f),
         }
     }
@@ -151,6 +161,11 @@ impl Display for Number {
 
 pub(crate) fn render_labels(labels: Labels<'_>) -> String {
     let mut text = String::new();
+    push_labels(&mut text, labels);
+    text
+}
+
+fn push_labels(text: &mut String, labels: Labels<'_>) {
     for (at, (key, value)) in labels.iter().enumerate() {
         debug_assert!(*key != "le" && key.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_'), "label {key:?}");
         text.push_str(if at == 0 { "" } else { "," });
@@ -166,7 +181,6 @@ pub(crate) fn render_labels(labels: Labels<'_>) -> String {
         }
         text.push('"');
     }
-    text
 }
 
 fn braces(labels: &str) -> String {

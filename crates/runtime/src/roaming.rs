@@ -5,8 +5,13 @@
 //! with work of its own never holds up the future's timers. One that loses its processor in the middle of a poll runs in real
 //! time until that poll ends.
 
+mod handoff;
+#[cfg(test)]
+mod loom_tests;
+
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering, fence};
 use std::task::{Context, Poll, Wake, Waker};
@@ -18,6 +23,7 @@ use parking_lot::{Mutex, MutexGuard};
 use rustix::thread::{Pid, gettid};
 use tokio::runtime::Handle;
 
+use self::handoff::{Handoff, Next};
 use crate::sys::{Policy, set_policy};
 
 /// A host polls at most so often in a row, and the future takes at most so many turns there.
@@ -40,11 +46,11 @@ struct Offer {
     task: Option<Waker>,
 }
 
+/// `None` once the future has ended.
+type Slot = Option<BoxFuture<'static, ()>>;
+
 struct Roaming {
-    /// `None` once it has ended.
-    future: Mutex<Option<BoxFuture<'static, ()>>>,
-    /// A host has found it locked. Whoever unlocks it sees to another poll.
-    missed: AtomicBool,
+    future: Handoff<Slot>,
     /// The thread that has hosted it last.
     host: AtomicI32,
     /// A host may be running in real time.
@@ -68,22 +74,17 @@ impl Wake for Roaming {
 }
 
 impl Roaming {
-    /// Polls the future and unlocks it.
-    fn poll(self: &Arc<Self>, mut future: MutexGuard<'_, Option<BoxFuture<'static, ()>>>) -> Poll<()> {
-        self.missed.swap(false, Ordering::SeqCst);
-        let waker = Waker::from(self.clone());
-        future.take_if(|future| future.as_mut().poll(&mut Context::from_waker(&waker)).is_ready());
-        if future.is_some() { Poll::Pending } else { Poll::Ready(()) }
-    }
-
-    fn was_missed(&self) -> bool {
-        fence(Ordering::SeqCst);
-        self.missed.load(Ordering::SeqCst)
+    fn poll(self: &Arc<Self>, slot: &mut Slot) -> Poll<()> {
+        if let Some(future) = slot {
+            std::task::ready!(future.as_mut().poll(&mut Context::from_waker(&Waker::from(self.clone()))));
+            *slot = None;
+        }
+        Poll::Ready(())
     }
 
     fn visit(self: &Arc<Self>) {
         TURNS.set(Some(0));
-        if !self.poll_as_host() {
+        if self.poll_as_host() == Next::WakeHome {
             self.home.wake();
         }
         TURNS.set(None);
@@ -93,26 +94,17 @@ impl Roaming {
         }
     }
 
-    /// Returns whether nothing is left for the home thread.
-    fn poll_as_host(self: &Arc<Self>) -> bool {
+    fn poll_as_host(self: &Arc<Self>) -> Next {
         let _runtime = self.runtime.enter();
-        self.missed.swap(true, Ordering::SeqCst);
-        fence(Ordering::SeqCst);
-        for _ in 0..TURNS_MAX {
-            let Some(future) = self.future.try_lock() else { return true };
+        self.future.poll_as_host(|slot| {
             self.host.store(THREAD.with(|id| id.as_raw_nonzero().get()), Ordering::Relaxed);
-            if self.poll(future).is_ready() || TURNS.get() > Some(TURNS_MAX) {
-                return false;
-            }
-            if !self.was_missed() {
-                return true;
-            }
-        }
-        false
+            let goes_home = self.poll(slot).is_ready() || TURNS.get() > Some(TURNS_MAX);
+            if goes_home { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })
     }
 
-    fn lock_at_home(&self) -> MutexGuard<'_, Option<BoxFuture<'static, ()>>> {
-        let mut locked = self.future.try_lock_for(PATIENCE);
+    fn lock_at_home<'a>(&self, slot: &'a Mutex<Slot>) -> MutexGuard<'a, Slot> {
+        let mut locked = slot.try_lock_for(PATIENCE);
         loop {
             if let Some(future) = locked {
                 return future;
@@ -120,7 +112,7 @@ impl Roaming {
             let host = Pid::from_raw(self.host.load(Ordering::Relaxed));
             self.raised.store(true, Ordering::SeqCst);
             let raised = host.filter(|host| set_policy(*host, Policy::RealTime).is_ok());
-            locked = self.future.try_lock_for(PATIENCE);
+            locked = slot.try_lock_for(PATIENCE);
             let _ = raised.map(|host| set_policy(host, Policy::Fair));
             self.raised.store(false, Ordering::SeqCst);
         }
@@ -130,8 +122,7 @@ impl Roaming {
 /// Runs a future to its end, with the calling thread as its home. The future must not panic, and has to call [`next_turn`].
 pub async fn run(future: impl Future<Output = ()> + Send + 'static) {
     let roaming = Arc::new(Roaming {
-        future: Mutex::new(Some(Box::pin(future))),
-        missed: false.into(),
+        future: Handoff::new(Some(Box::pin(future))),
         host: 0.into(),
         raised: false.into(),
         home: AtomicWaker::new(),
@@ -139,8 +130,8 @@ pub async fn run(future: impl Future<Output = ()> + Send + 'static) {
     });
     poll_fn(|context| {
         roaming.home.register(context.waker());
-        let polled = roaming.poll(roaming.lock_at_home());
-        if roaming.was_missed() {
+        let (polled, next) = roaming.future.poll_at_home(|slot| roaming.lock_at_home(slot), |slot| roaming.poll(slot));
+        if next == Next::WakeHome {
             context.waker().wake_by_ref();
         }
         polled

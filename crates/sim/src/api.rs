@@ -12,7 +12,7 @@ use futures::channel::oneshot;
 use futures::future::{BoxFuture, ready};
 use futures::{FutureExt, StreamExt};
 use metadata::Metadata;
-use operations::{ConsoleFrom, ConsoleLog, Core, LineStream, Ports, Random, TaskView, Tasks};
+use ports::{ConsoleFrom, ConsoleLog, Core, LineStream, Ports, Random, TaskView, Tasks};
 use rpc::{Clock, Invocation, LoopbackOnly, Observer, OpError, Output, Pipeline, Record, Registry};
 use serde_json::Value;
 
@@ -50,15 +50,15 @@ impl Api {
         let port = Port { me, inside: Arc::new(Mutex::new(inside)) };
         let ports = Ports {
             entrance_ports: [80, 443],
-            decoder: Arc::new(operations::NoDecoder),
+            decoder: Arc::new(ports::NoDecoder),
             core: Arc::new(port.clone()),
             console: Arc::new(port.clone()),
-            hosts: Arc::new(operations::NoHosts),
-            images: Arc::new(operations::NoHosts),
+            hosts: Arc::new(ports::NoHosts),
+            images: Arc::new(ports::NoHosts),
             random: Arc::new(port.clone()),
             tasks: Arc::new(port.clone()),
-            issuers: Arc::new(operations::NoIssuers),
-            vault: Arc::new(operations::NoVault),
+            issuers: Arc::new(ports::NoIssuers),
+            vault: Arc::new(ports::NoVault),
         };
         let (clock, observer) = (Arc::new(port.clone()), Arc::new(port.clone()));
         let pipeline = Pipeline::new(registry, Arc::new(ports), clock, Arc::new(LoopbackOnly), observer);

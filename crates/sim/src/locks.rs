@@ -11,7 +11,7 @@ use std::task::{Context, Poll, Waker};
 use base::{ErrorCode, LeaseId, SplitMix64, hash64};
 use engine::{Reply, Request, RequestError};
 use metadata::{Command, CommandResult, KeyExpect};
-use operations::Ports;
+use ports::Ports;
 use rpc::{OpError, Registry};
 use serde_json::{Value, json};
 

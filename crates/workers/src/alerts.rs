@@ -1,10 +1,10 @@
 //! Raises and clears alerts while this node leads `__meta`. [`AlertWatch`] decides which.
 
+use alerts::AlertWatch;
 use base::limits::REQUEST_DEADLINE_DEFAULT;
 use base::{ClusterVersion, Millis};
 use engine::{Request, Target};
 use metadata::Command;
-use operations::AlertWatch;
 
 use crate::runners::while_leading;
 use crate::{Context, Services};

@@ -12,8 +12,8 @@ use base::{Millis, StartId};
 use compute::app::AppSpec;
 use compute::{Restart, VmPhase, VmRecord};
 use metadata::{AppChange, Command, Endpoint, Metadata};
-use operations::Core;
 use parking_lot::Mutex;
+use ports::Core;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::Context;

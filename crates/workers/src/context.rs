@@ -11,7 +11,7 @@ use futures::channel::oneshot;
 use futures::future::{Either, select};
 use futures::{FutureExt, StreamExt};
 use metadata::{Command, CommandResult, Metadata};
-use operations::{Core, Random};
+use ports::{Core, Random};
 use rpc::Clock;
 
 use crate::limits::STATE_ANSWER_WITHIN;

@@ -1,8 +1,9 @@
 //! Background work: webhooks, alerts, Erlang attachments, images, volumes, backups, jobs for records, the cluster's
 //! keys, and the topics that nodes write: the audit trail, the history, consoles and `__consumer_offsets`.
 //!
-//! A worker is an `async` function that acts as a client of its cluster. It reaches everything through [`ports`], so a node
-//! and the simulator run the same code. All workers share one way to do each of these:
+//! A worker is an `async` function that acts as a client of its cluster. It reaches everything through the crate `ports` and
+//! [its own ports](crate::ports), so a node and the simulator run the same code.
+//! All workers share one way to do each of these:
 //!
 //! | need | use |
 //! |---|---|

@@ -12,7 +12,7 @@ use compute::{ImageRef, VolumeWork};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use metadata::{ClusterKey, KeyCopies};
-use operations::{BeamOutcome, BeamRequest};
+use ports::{BeamOutcome, BeamRequest};
 
 use crate::{AuditBacklog, Result, Stream};
 
@@ -54,7 +54,7 @@ pub trait Node: Send + Sync {
 
 /// The cluster's keys and named secrets.
 #[async_trait]
-pub trait Secrets: operations::Vault {
+pub trait Secrets: ports::Vault {
     /// Encrypts `key` for each receiver. The result is empty if this node lacks the key.
     fn copy_key(&self, key: &ClusterKey, receivers: &[EndpointId]) -> KeyCopies;
     /// The value of a named secret as text.
@@ -174,7 +174,7 @@ pub trait Gauges: Send + Sync {
     /// Between two samples in `muster.history`; `None` if this node writes none.
     fn history_interval(&self) -> Option<base::Millis>;
 
-    async fn read(&self) -> Result<operations::Reading>;
+    async fn read(&self) -> Result<ports::Reading>;
 }
 
 /// The guests that run on this node.

@@ -89,7 +89,7 @@ impl crate::ports::Node for TestNode {
     fn spawn_blocking(&self, _: Box<dyn FnOnce() + Send>) {}
 }
 
-impl operations::Core for TestNode {
+impl ports::Core for TestNode {
     fn me(&self) -> NodeId {
         NodeId(1)
     }
@@ -109,7 +109,7 @@ impl operations::Core for TestNode {
     }
 }
 
-impl operations::Random for TestNode {
+impl ports::Random for TestNode {
     fn fill(&self, _: &mut [u8]) -> Result<(), RequestError> {
         Ok(())
     }

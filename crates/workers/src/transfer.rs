@@ -18,7 +18,7 @@ use futures::future::try_join;
 use futures::stream::{BoxStream, try_unfold};
 use futures::{StreamExt, TryStreamExt};
 use minicbor::{Decode, Encode};
-use operations::decode_message;
+use ports::decode_message;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::ports::{BLOCK_BYTES, Block, Files, IncomingFile, OutgoingFile};

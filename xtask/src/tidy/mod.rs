@@ -6,6 +6,7 @@
 mod allow;
 mod bans;
 mod builds;
+mod cycles;
 mod documents;
 mod engine;
 mod failures;
@@ -66,6 +67,7 @@ fn check(root: &Path) -> anyhow::Result<Vec<Finding>> {
     for source in sources.values() {
         findings.extend(bans::check(source));
     }
+    findings.extend(cycles::check(&sources));
     findings.extend(tables::check(&sources));
     findings.extend(builds::check(root, &sources, &metadata)?);
     let list = std::fs::read_to_string(root.join("deny.toml")).context("cannot read deny.toml")?;

@@ -163,7 +163,7 @@ fn probe(route: Route) -> Client {
 
 /// A damaged file counts as empty, and is overwritten.
 fn load() -> Vec<Remembered> {
-    let bytes = store::directory().and_then(|directory| frontends::files::read_small(directory.join(FILE)).ok());
+    let bytes = store::directory().and_then(|directory| textfiles::files::read_small(directory.join(FILE)).ok());
     bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
 }
 

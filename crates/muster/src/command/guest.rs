@@ -2,7 +2,7 @@
 
 use clap::{Arg, ArgAction, Command};
 use frontends::cli::Detail;
-use operations::Ports;
+use ports::Ports;
 use rpc::Registry;
 
 use super::{examples, option, required};

@@ -19,7 +19,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use frontends::cli::{Detail, examples, group, switch};
 use node::{Group, SETTINGS, Setting};
-use operations::Ports;
+use ports::Ports;
 use rpc::Registry;
 
 /// Where the API is, if nothing else is said.

@@ -87,7 +87,7 @@ impl Layout {
     /// The layout kept in `dir`, grown to `nodes` nodes, and kept again; with it the ports of those that are new or moved.
     pub(crate) fn open(dir: &Path, nodes: Option<usize>, first: FirstNode) -> anyhow::Result<(Layout, HeldPorts)> {
         let file = dir.join("dev.json");
-        let mut layout = match frontends::files::read_small(&file) {
+        let mut layout = match textfiles::files::read_small(&file) {
             Ok(bytes) => serde_json::from_slice::<Layout>(&bytes)
                 .with_context(|| format!("{} is damaged: delete {} to start over", file.display(), dir.display()))?,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Layout::default(),

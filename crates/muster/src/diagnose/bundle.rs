@@ -12,7 +12,8 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use operations::limits::{BUNDLE_EVENTS_MAX, RECENT_LOG_BYTES_MAX};
 use operations::outputs::{ClusterStatus, RecordView};
-use operations::{Diagnosis, NodeReport, redact};
+use operations::{Diagnosis, redact};
+use ports::NodeReport;
 use rpc::{OpError, human};
 use serde_json::{Value, json};
 

@@ -6,7 +6,8 @@ use anyhow::ensure;
 use clap::ArgMatches;
 use frontends::render::Format;
 use node::Config;
-use operations::{Diagnosis, Finding};
+use operations::Diagnosis;
+use ports::Finding;
 use rpc::OpError;
 use serde_json::json;
 

@@ -6,10 +6,10 @@ use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use frontends::files;
 use images::IDENTITY_TOKEN_USER;
 use rpc::{OpError, human};
 use serde_json::Value;
+use textfiles::files;
 
 const HELPER_ANSWER_BYTES_MAX: u64 = 1 << 20;
 /// A helper prints this if it has no login for a registry.

@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, IsTerminal, Read, Write, stderr, stdin};
 
 use anyhow::bail;
-use frontends::files;
+use textfiles::files;
 
 use crate::guest::tty::RawMode;
 use crate::terminal::misuse;

@@ -64,7 +64,7 @@ pub(crate) fn load() -> Result<Vec<Login>, OpError> {
         OpError::failed_precondition(format!("cannot read {}: {reason}", path.display()))
             .hint("delete the file, and run `muster login` again")
     };
-    let text = rpc::decode_text(&frontends::files::read_small(&path).map_err(|error| failed(error.to_string()))?);
+    let text = rpc::decode_text(&textfiles::files::read_small(&path).map_err(|error| failed(error.to_string()))?);
     // serde's own message may quote a token.
     serde_json::from_str(&text).map_err(|error| failed(format!("it is damaged in line {}", error.line())))
 }

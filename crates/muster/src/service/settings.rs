@@ -27,7 +27,7 @@ impl Settings {
     }
 
     pub fn read() -> anyhow::Result<Settings> {
-        let bytes = frontends::files::read_small(FILE).with_context(|| format!("cannot read {FILE}"))?;
+        let bytes = textfiles::files::read_small(FILE).with_context(|| format!("cannot read {FILE}"))?;
         Ok(Settings(rpc::decode_text(&bytes).to_string()))
     }
 

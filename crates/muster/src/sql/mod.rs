@@ -70,7 +70,7 @@ fn read_text(from: impl Read) -> std::io::Result<String> {
     if from.take(SCRIPT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)? > SCRIPT_BYTES_MAX {
         return Err(std::io::Error::other(format!("it is larger than {}", rpc::human::limit(SCRIPT_BYTES_MAX as u64))));
     }
-    let text = frontends::files::text(&bytes)?;
+    let text = textfiles::files::text(&bytes)?;
     Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
 }
 

@@ -9,7 +9,7 @@ use rpc::{Invocation, OpError, Output, Pipeline};
 use crate::handle::NodeHandle;
 
 pub(crate) struct Backend {
-    pub pipeline: Arc<Pipeline<operations::Ports>>,
+    pub pipeline: Arc<Pipeline<ports::Ports>>,
     pub handle: NodeHandle,
 }
 

@@ -1,12 +1,12 @@
 //! What this node tells about clients and listeners without a login: to other nodes, and in its log at each start.
 
 use auth::AccessMode;
-use operations::{AccessReport, GetAccessReport};
+use ports::{AccessReport, GetAccessReport};
 use runtime::Clock;
+use workers::Services;
 
 use crate::config::Config;
 use crate::handle::NodeHandle;
-use workers::Services;
 
 /// Answers [`GetAccessReport`] from now on, and warns of open listeners as soon as the node knows its cluster's state.
 pub(crate) fn serve(handle: &NodeHandle, services: &Services, config: &Config) {

@@ -4,22 +4,21 @@
 mod sample;
 mod threads;
 
-pub(crate) use self::sample::traffic;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use engine::RequestError;
 use operations::limits::PROCESS_WINDOW_MAX;
-use operations::{Activity, GetActivity, NodeLoad, Process};
+use ports::{Activity, GetActivity, NodeLoad, Process};
 use runtime::{Registry, Supervisor};
 use transport::Transport;
 use vmm::Vmm;
+use workers::Services;
 
+pub(crate) use self::sample::traffic;
 use self::sample::{Sample, Totals};
 use crate::handle::NodeHandle;
-use workers::Services;
 
 /// The parts of a node that know what it is doing.
 #[derive(Clone)]

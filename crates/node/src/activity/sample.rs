@@ -5,7 +5,8 @@ use std::time::Instant;
 use base::{ErrorCode, GroupId, Millis, Now};
 use engine::{ConsensusStats, GroupView, NodeStatus, Reply, Request, RequestError, Target};
 use metadata::Metadata;
-use operations::{NodeLoad, Process, ProcessKind, group_name};
+use operations::group_name;
+use ports::{NodeLoad, Process, ProcessKind};
 use runtime::{Clock, TaskSnapshot};
 use rustix::time::{ClockId, clock_gettime};
 

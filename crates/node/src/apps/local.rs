@@ -20,8 +20,6 @@ use crate::tunnels::{Upstream, splice};
 pub(super) const SERVICE: &str = "network.replicas";
 /// A client that the guest sees as its gateway.
 pub(super) const THE_NODE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
-/// So much of the answer to a readiness check is read, so that the server sees no broken connection.
-const ANSWER_BYTES_MAX: u64 = 64 << 10;
 
 /// The first message of a stream to [`SERVICE`]. The answer is an `Option<NotConnected>`.
 #[derive(Clone, Copy, Encode, Decode)]
@@ -106,17 +104,9 @@ impl LocalReplicas {
         let failed = |message: String| Failure::new(ErrorCode::Unreachable, message);
         let tunnel = Tunnel::Open { client: THE_NODE, port, protocol: Protocol::Tcp };
         let stream = protocol::open_tunnel(&self.directory.join(vm.to_string()), tunnel).await;
-        let mut stream = stream.map_err(|_| failed(format!("nothing listens on 0.0.0.0:{port}")))?;
+        let stream = stream.map_err(|_| failed(format!("nothing listens on 0.0.0.0:{port}")))?;
         let Some(path) = path else { return Ok(()) };
-        let request =
-            format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nUser-Agent: muster-ready\r\nConnection: close\r\n\r\n");
-        let mut answer = Vec::new();
-        if stream.write_all(request.as_bytes()).await.is_ok() {
-            // Only the first line matters.
-            let _ = stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await;
-        }
-        let answer = String::from_utf8_lossy(&answer);
-        match answer.strip_prefix("HTTP/").and_then(|rest| rest.split_whitespace().nth(1)?.parse::<u16>().ok()) {
+        match super::probe::status_of_get(stream, path).await {
             Some(..400) => Ok(()),
             Some(status) => Err(failed(format!("GET {path} is answered with status {status}"))),
             None => Err(failed(format!("port {port} does not answer in HTTP"))),

@@ -10,6 +10,7 @@ mod balancer;
 mod http;
 mod local;
 mod ports;
+mod probe;
 mod udp;
 
 pub(crate) use self::balancer::Balancer;

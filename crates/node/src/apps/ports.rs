@@ -9,7 +9,7 @@ use std::time::Duration;
 use compute::Protocol;
 use guestnet::limits::{INBOUND_CONNECTIONS_MAX, KEEPALIVE_AFTER};
 use metadata::Metadata;
-use operations::GetPortProblems;
+use ports::GetPortProblems;
 use runtime::TaskResult;
 use rustix::net::sockopt;
 use tokio::net::{TcpListener, UdpSocket};

@@ -10,7 +10,7 @@ use beam::{Cluster, Config, NodeName, Sample, Trace, TraceOptions};
 use futures::future::ready;
 use futures::stream::{BoxStream, once, unfold};
 use futures::{FutureExt, StreamExt};
-use operations::{BeamOutcome, BeamRequest};
+use ports::{BeamOutcome, BeamRequest};
 use serde::Serialize;
 use workers::ports::{Erlang, ErlangCluster};
 

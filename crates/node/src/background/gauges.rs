@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
 use base::{ErrorCode, Millis, Mono, VmId};
-use operations::{FileUsage, GetFiles, Reading, VmReading};
+use ports::{FileUsage, GetFiles, Reading, VmReading};
 use runtime::{Clock, Registry};
 use vmm::Vmm;
 use workers::{Failure, Result};

@@ -11,8 +11,8 @@ mod volumes;
 
 use std::sync::Arc;
 
+use alerts::limits::ALERT_DELAY;
 use base::limits::NODE_LOST_AFTER;
-use operations::limits::ALERT_DELAY;
 use runtime::TaskFailure;
 use tokio::sync::mpsc;
 use workers::ports::Ports;

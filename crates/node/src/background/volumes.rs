@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use compute::VolumeWork;
-use operations::{VolumeFile, VolumeFiles, VolumeProgress, VolumeSpace};
 use parking_lot::Mutex;
+use ports::{VolumeFile, VolumeFiles, VolumeProgress, VolumeSpace};
 use vmm::{CopyProgress, Vmm};
 use workers::{Failure, Result, Services};
 

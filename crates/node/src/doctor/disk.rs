@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 
 use base::Mesh;
 use base::limits::WAL_SEGMENT_BYTES;
-use operations::Finding;
-use operations::limits::{DISK_ALERT_PERCENT, DISK_SYNC_WARNING, DOCTOR_DISK_TIMEOUT};
+use operations::limits::{DISK_SYNC_WARNING, DOCTOR_DISK_TIMEOUT};
+use ports::Finding;
+use ports::limits::DISK_ALERT_PERCENT;
 use rpc::human;
 use tokio::sync::Mutex;
 
@@ -36,7 +37,10 @@ pub(super) async fn check(data_dir: &Path, mesh: Mesh) -> Vec<Finding> {
         let measured = tokio::task::spawn_blocking(move || {
             let _turn = turn;
             let existing = dir.ancestors().find(|dir| dir.exists()).unwrap_or(&dir);
-            space(existing).into_iter().chain([sync(existing, sync_times(existing, syncs))]).collect()
+            space(existing)
+                .into_iter()
+                .chain([sync(existing, sync_times(existing, syncs))])
+                .collect()
         });
         measured.await.unwrap_or_default()
     };
@@ -110,7 +114,7 @@ fn sync(dir: &Path, times: io::Result<Vec<Duration>>) -> Finding {
 
 #[cfg(test)]
 mod tests {
-    use operations::Severity;
+    use ports::Severity;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! Clock, limits, QEMU and KVM.
 
 use base::limits::{KAFKA_CONNECTIONS_MAX, KAFKA_SPARED_FILES};
-use operations::Finding;
+use ports::Finding;
 use rpc::human;
 use vmm::{Accelerator, DetectError, Hypervisor};
 
@@ -103,7 +103,7 @@ fn virtualization(hypervisor: &Result<Hypervisor, DetectError>) -> Vec<Finding> 
 
 #[cfg(test)]
 mod tests {
-    use operations::Severity;
+    use ports::Severity;
 
     use super::*;
 

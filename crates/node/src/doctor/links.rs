@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use operations::{Finding, Link, is_loopback};
+use operations::is_loopback;
+use ports::{Finding, Link};
 use tokio::net::TcpStream;
 use transport::{PeerStatus, Transport};
 

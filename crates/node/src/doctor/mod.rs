@@ -4,21 +4,21 @@ mod disk;
 pub(crate) mod dry_run;
 mod host;
 mod links;
-mod ports;
+mod listeners;
 
 use std::sync::Arc;
 
 use base::Mesh;
-use operations::{Examination, Examine, Finding, GetTime};
+use ports::{Examination, Examine, Finding, GetTime};
 use runtime::Clock;
 use rustix::process::{Resource, getrlimit};
 use transport::{Identity, Transport};
 use vmm::Vmm;
+use workers::Services;
 
 use crate::config::Config;
 use crate::error::NodeError;
 use crate::handle::NodeHandle;
-use workers::Services;
 
 pub(crate) fn serve(services: &Services, handle: &NodeHandle, transport: &Transport, vmm: &Arc<Vmm>, config: &Config) {
     services.answer(|GetTime| std::future::ready(Ok(Clock.system().wall)));
@@ -44,8 +44,8 @@ pub(crate) fn serve(services: &Services, handle: &NodeHandle, transport: &Transp
 /// # Errors
 /// If no thread can be started.
 pub fn examine_host(config: &Config) -> Result<Vec<Finding>, NodeError> {
-    let running = ports::user_of(&config.data_dir.join("lock"));
-    let mut findings = ports::check(config, running);
+    let running = listeners::user_of(&config.data_dir.join("lock"));
+    let mut findings = listeners::check(config, running);
     findings.extend(files(config));
     // A node raises its limit as far as it may.
     findings.extend(host::check(config, getrlimit(Resource::Nofile).maximum, &vmm::find_hypervisor()));

@@ -13,7 +13,7 @@ use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
 use images::{Built, Job, Remote, Status};
 use metadata::ImageRecord;
-use operations::{ImageImport, ImageOrigin, ImportStep};
+use ports::{ImageImport, ImageOrigin, ImportStep};
 use rpc::OpError;
 use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
@@ -55,7 +55,7 @@ enum Converted {
     Known(ImageRef),
 }
 
-impl operations::Images for Imports {
+impl ports::Images for Imports {
     fn upload(&self, upload: String, offset: u64, data: Vec<u8>) -> BoxFuture<'static, Result<u64, OpError>> {
         self.uploads.clone().write_part(self.store.clone(), upload, offset, data).boxed()
     }

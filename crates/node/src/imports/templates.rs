@@ -7,7 +7,7 @@ use base::{ErrorCode, GroupId};
 use compute::{ImageConfig, ImageKind, ImageRef, Template, VmRecord};
 use engine::{Request, Target};
 use metadata::{Command, ImageChange};
-use operations::SaveVm;
+use ports::SaveVm;
 use vmm::Vmm;
 use workers::{Failure, Result, Services};
 

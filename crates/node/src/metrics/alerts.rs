@@ -2,7 +2,7 @@
 
 use base::Wall;
 use metadata::Metadata;
-use operations::ServedCertificate;
+use ports::ServedCertificate;
 use runtime::{Exposition, Kind};
 use tls::Description;
 

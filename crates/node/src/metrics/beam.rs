@@ -47,7 +47,7 @@ pub(super) fn write(out: &mut Exposition, clusters: &[LatestSample]) {
         .samples_by("cluster", statuses.iter().map(|(cluster, status)| (cluster, status.groups.len() as f64)));
     let mut family = out.family("muster_beam_node_up", Kind::Gauge, "1 if an Erlang node answered the last sample.");
     for LatestSample { cluster, sample, .. } in clusters {
-        for (node, answers) in operations::known_nodes(sample) {
+        for (node, answers) in ports::known_nodes(sample) {
             family.sample(&[("cluster", cluster), ("node", &node)], f64::from(u8::from(answers)));
         }
     }

@@ -9,7 +9,8 @@ use std::fmt::Write as _;
 use base::{ClusterVersion, Mesh, Millis};
 use futures::future::join_all;
 use metadata::{NodeLifecycle, NodeRecord};
-use operations::{GetMetrics, Hosts, Stragglers};
+use operations::Stragglers;
+use ports::{GetMetrics, Hosts};
 use runtime::{Clock, Exposition, Kind};
 
 use super::{Detail, Scraper};

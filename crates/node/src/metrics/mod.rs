@@ -26,14 +26,14 @@ use base::limits::NODE_UNREACHABLE_AFTER;
 use engine::{Reply, Request, Target};
 use itertools::Itertools;
 use metadata::Metadata;
-use operations::{GetCertificate, Hosts};
+use ports::{GetCertificate, Hosts};
 use runtime::{Clock, Exposition, Kind, Registry, Supervisor, TaskSnapshot};
 use tokio::sync::Mutex;
 use transport::Transport;
+use workers::{Attachments, Services};
 
 use crate::handle::{NodeHandle, REQUEST_QUEUE};
 use crate::limits::METRICS_GROUPS_MAX;
-use workers::{Attachments, Services};
 
 pub(crate) use turns::Turns;
 
@@ -68,8 +68,8 @@ impl Scraper {
         let hosts: &(dyn Hosts + 'static) = &self.services;
         let answers = tokio::try_join!(
             self.handle.request(Target::Here, deadline, Request::Status),
-            hosts.call(self.handle.me(), deadline, operations::GetFiles { with_journal: false }),
-            hosts.call(self.handle.me(), deadline, operations::GetLoad),
+            hosts.call(self.handle.me(), deadline, ports::GetFiles { with_journal: false }),
+            hosts.call(self.handle.me(), deadline, ports::GetLoad),
         );
         let Ok((Reply::Status(status), files, load)) = answers else { return None };
         Some(usage::Usage::new(&self.handle.metadata(), &status, &files, load))

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use base::VmId;
 use engine::NodeStatus;
 use metadata::Metadata;
-use operations::{DiskItem, DiskItemKind, FileUsage, Load, VmReading, disk_contents};
+use operations::disk_contents;
+use ports::{DiskItem, DiskItemKind, FileUsage, Load, VmReading};
 use runtime::{Exposition, Kind};
 
 use crate::limits::METRICS_OBJECTS_MAX;

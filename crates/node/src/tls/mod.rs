@@ -11,17 +11,17 @@ use std::time::Duration;
 
 use base::{ErrorCode, Millis, Wall};
 use metadata::AuthorityRecord;
-use operations::{CertificateReport, GetCertificate, ServedCertificate};
 use parking_lot::Mutex;
+use ports::{CertificateReport, GetCertificate, ServedCertificate};
 use runtime::{Clock, TaskFailure, TaskResult};
 use tls::{Certificates, Identity};
+use workers::{Failure, Services};
 
 use self::files::OwnFiles;
 use crate::config::Config;
 use crate::error::NodeError;
 use crate::handle::NodeHandle;
 use crate::vault::Vault;
-use workers::{Failure, Services};
 
 pub use files::{TlsFileError, read_pem};
 

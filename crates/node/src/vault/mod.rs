@@ -136,7 +136,7 @@ impl Vault {
     }
 }
 
-impl operations::Vault for Vault {
+impl ports::Vault for Vault {
     fn seal<'a>(
         &'a self,
         purpose: &'a str,

@@ -1,6 +1,6 @@
 //! Which limits are in force for the VMs on this host.
 
-use operations::{Confinement, GetConfinement, HostLimit};
+use ports::{Confinement, GetConfinement, HostLimit};
 use vmm::Restriction;
 
 use crate::vms::host::VmHost;

@@ -3,7 +3,7 @@
 use engine::RequestError;
 use futures::TryFutureExt;
 use guest_protocol::Refusal;
-use operations::{GuestCommand, ReadConsole, WriteConsole};
+use ports::{GuestCommand, ReadConsole, WriteConsole};
 
 use crate::vms::host::VmHost;
 

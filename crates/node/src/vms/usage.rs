@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base::{Now, VmId};
 use operations::limits::{VM_SAMPLE_INTERVAL, VM_SAMPLES_MAX};
-use operations::{GetVmSamples, VmSample};
+use ports::{GetVmSamples, VmSample};
 use runtime::{Clock, TaskResult};
 use tokio::sync::watch;
 use vmm::{Usage, Vmm};

@@ -2,11 +2,11 @@
 
 use auth::AccessMode;
 use metadata::AccessChange;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, NoInput, OpError, Operation, Permission};
 
 use super::report::survey_all;
 use super::status::Output;
-use crate::Ports;
 use crate::common::latest;
 
 pub(crate) fn operation() -> Operation<Ports> {

@@ -3,12 +3,12 @@
 use auth::{AccessMode, Grant, Role, TokenHash};
 use base::ErrorCode;
 use metadata::AccessChange;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::report::{self, Survey, survey_all};
-use crate::Ports;
 use crate::common::{latest, random};
 
 #[derive(Deserialize, JsonSchema)]
@@ -64,10 +64,10 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
         let hint = format!("run `muster user grant {} admin`, or choose another name with `--admin`", input.admin);
         return Err(OpError::new(ErrorCode::AlreadyExists, message).hint(hint));
     }
-    let fingerprint = crate::tls::ensure_authority(&call).await?.to_string();
+    let fingerprint = crate::authority::ensure_authority(&call).await?.to_string();
     // Before the change, which disconnects them.
     let clients_without_login = survey_all(&call, &before, 0).await.clients_without_login;
-    let (record, password) = crate::user::new_password(&call, None)?;
+    let (record, password) = crate::access::credentials::new_password(&call, None)?;
     let (user, password) = if has_admin { (None, None) } else { (Some(input.admin), password) };
     let mode = if input.trial { AccessMode::Trial } else { AccessMode::Enforced };
     let (decoy_seed, admin) = (TokenHash(random(&call)?), user.clone().map(|user| (user, record)));

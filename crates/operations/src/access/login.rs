@@ -2,12 +2,12 @@
 
 use auth::Identity;
 use metadata::TokenHolder;
+use ports::Ports;
 use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Scope, WRITE_ERRORS};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::Login;
-use crate::Ports;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -2,11 +2,10 @@
 
 use auth::Identity;
 use metadata::AccessChange;
+use ports::Ports;
 use rpc::{Call, Example, Guard, Idempotency, Method, NoInput, OpError, Operation, Scope, WRITE_ERRORS};
 use schemars::JsonSchema;
 use serde::Serialize;
-
-use crate::Ports;
 
 #[derive(Serialize, JsonSchema)]
 struct Output {

@@ -1,5 +1,6 @@
 //! Switching logins on and off, logging in, and what users and API tokens share.
 
+pub(crate) mod credentials;
 mod disable;
 mod enable;
 pub(crate) mod expiry;
@@ -15,11 +16,11 @@ use std::sync::Arc;
 use auth::{AccessMode, Grant, Role, TokenHash};
 use base::Wall;
 use metadata::{AccessChange, Command, Metadata, TokenHolder};
+use ports::Ports;
 use rpc::{Call, OpError, Operation, human, require};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
 use crate::common::{command, random};
 
 pub(crate) fn operations() -> Vec<Operation<Ports>> {
@@ -94,4 +95,14 @@ pub(crate) fn require_enabled(metadata: &Metadata) -> Result<(), OpError> {
 /// Only the token, for `$(muster ...)`.
 fn token_text(login: Login) -> String {
     human::one_line(&login.token)
+}
+
+/// Of an output with `name` and `roles`.
+pub(crate) fn roles_text(name: &str, roles: &[String]) -> String {
+    let text = match roles {
+        [] => format!("{name} has no role"),
+        [role] => format!("{name} has the role {role}"),
+        _ => format!("{name} has the roles {}", roles.join(", ")),
+    };
+    human::one_line(&text)
 }

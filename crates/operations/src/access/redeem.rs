@@ -2,12 +2,12 @@
 
 use auth::TokenHash;
 use metadata::AccessChange;
+use ports::Ports;
 use rpc::{Call, Example, Guard, Idempotency, Limits, Method, OpError, Operation, Scope, WRITE_ERRORS};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::Login;
-use crate::Ports;
 use crate::common::{latest, random};
 
 #[derive(Deserialize, JsonSchema)]

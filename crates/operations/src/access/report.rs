@@ -2,47 +2,23 @@
 
 use std::collections::BTreeMap;
 
-use auth::{AccessMode, AnonymousClient, Role};
+use auth::{AccessMode, Role};
 use base::NodeId;
 use engine::RequestError;
 use futures::future::join_all;
 use itertools::Itertools;
-use metadata::Metadata;
-use minicbor::{Decode, Encode};
-use rpc::{Call, Column, human};
+use metadata::{Metadata, TokenHolder};
+use ports::{AccessReport, GetAccessReport, Ports, node_name};
+use rpc::human::{self, count};
+use rpc::{Call, Column};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::HostCall;
-use crate::Ports;
-use crate::common::{count, fan_out_deadline, node_name};
+use crate::access;
+use crate::common::fan_out_deadline;
 
 /// How many clients `status` names.
 const CLIENTS_NAMED_MAX: usize = 8;
-
-/// Asks a node for its [`AccessReport`].
-#[derive(Encode, Decode)]
-pub struct GetAccessReport {
-    /// It answers once it has applied this index of `__meta`.
-    #[n(0)]
-    pub applied: u64,
-}
-
-impl HostCall for GetAccessReport {
-    const SERVICE: &'static str = "access/report";
-    const IS_QUESTION: bool = true;
-    type Answer = AccessReport;
-}
-
-#[derive(Encode, Decode)]
-pub struct AccessReport {
-    /// Listeners beyond loopback that admit anyone until logins are enforced, such as `Kafka on 0.0.0.0:9092`.
-    #[n(0)]
-    pub exposed: Vec<String>,
-    /// With the number of open connections.
-    #[n(1)]
-    pub clients: Vec<(AnonymousClient, u32)>,
-}
 
 /// The reports of several nodes.
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
@@ -111,7 +87,7 @@ pub(crate) fn warnings(
     metadata: &Metadata,
     reports: BTreeMap<NodeId, AccessReport>,
 ) -> Vec<String> {
-    let mut warnings = crate::api_token::expiring(call, metadata);
+    let mut warnings = expiring_tokens(call, metadata);
     if metadata.access.mode == AccessMode::Enforced || !call.principal.may_everywhere(Role::Viewer) {
         return warnings;
     }
@@ -168,4 +144,22 @@ pub(super) fn text(mode: AccessMode, survey: &Survey) -> String {
         text += &format!("\n\n{clients}\n\n{}", human::table_of(COLUMNS, &survey.clients_without_login));
     }
     text
+}
+
+/// A warning for each of the caller's tokens that expires soon, unless it was meant to be short-lived.
+pub(crate) fn expiring_tokens(call: &Call<Ports>, metadata: &Metadata) -> Vec<String> {
+    let (now, ahead) = (call.clock.now().wall, auth::limits::API_TOKEN_WARNING);
+    let soon = metadata
+        .access
+        .tokens
+        .values()
+        .filter(|it| (now..now.plus(ahead)).contains(&it.expires) && it.created.plus(ahead) < now);
+    let warnings = soon.filter_map(|token| match &token.holder {
+        TokenHolder::Service { name, .. } if call.principal.may(Role::Admin, name) => {
+            let time = access::expiry::text(token.expires);
+            Some(format!("the API token {name} expires at {time}: replace it with `muster api-token create`"))
+        }
+        _ => None,
+    });
+    warnings.collect()
 }

@@ -1,12 +1,12 @@
 //! `access.status`: whether logins are required, and who has none yet.
 
 use auth::AccessMode;
+use ports::Ports;
 use rpc::{Call, Example, Method, NoInput, OpError, Operation, READ_ERRORS, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::report::{self, Survey, survey_all};
-use crate::Ports;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub(super) struct Output {

@@ -1,11 +1,10 @@
 //! `access.whoami`: the caller, as the cluster sees them.
 
 use auth::{AccessMode, Identity, Principal};
+use ports::Ports;
 use rpc::{Call, Example, Guard, Method, NoInput, OpError, Operation, READ_ERRORS, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::Ports;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub struct Output {
@@ -43,6 +42,6 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
 
 fn text(output: Output) -> String {
     let until = output.expires.map(|time| format!(", until {time}")).unwrap_or_default();
-    let roles = crate::user::roles_text(&output.name, &output.roles);
+    let roles = crate::access::roles_text(&output.name, &output.roles);
     format!("{roles} (login: {}{until})", human::one_line(&output.method))
 }

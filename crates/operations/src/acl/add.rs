@@ -2,10 +2,10 @@
 
 use auth::acl::{Acl, AclOperation, PatternType, WILDCARD};
 use metadata::Command;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 
 use super::{AclList, Rules};
-use crate::Ports;
 use crate::common::{command, latest};
 
 pub(super) fn operation() -> Operation<Ports> {

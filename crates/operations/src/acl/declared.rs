@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use auth::acl::{Acl, AclOperation, AclPermission, PatternType, ResourceType};
 use metadata::{Command, Metadata};
+use ports::Ports;
 use rpc::{Call, OpError, Role, require};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -11,8 +12,8 @@ use serde_json::{Value, json};
 
 use super::Rules;
 use super::add::{check_effective, must_exist};
-use crate::Ports;
-use crate::manifest::{Change, Kind, Planner, concise, typed};
+use crate::declaration::change::Change;
+use crate::declaration::{Kind, Planner, concise, typed};
 
 pub(crate) const KIND: Kind =
     Kind { list: "acls", noun: "acl", schema: rpc::schema_of::<Entry>, present, absent, export };

@@ -1,16 +1,15 @@
 //! `acl.list`: the ACLs, or those that apply to a user or a resource.
 
 use auth::acl::{Acl, AclFilter, PatternFilter, ResourceType, WILDCARD};
+use ports::Ports;
 use rpc::{Call, Example, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::AclList;
-use crate::Ports;
-use crate::common::read;
+use crate::listing::ReadInput;
 
 #[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
 struct Input {
     /// Only those that apply to this user.
     user: Option<String>,
@@ -18,9 +17,8 @@ struct Input {
     topic: Option<String>,
     /// Only those that apply to this consumer group.
     group: Option<String>,
-    /// Answer from this node's own copy, which may be behind, without asking the leader.
-    #[serde(default)]
-    stale: bool,
+    #[serde(flatten)]
+    state: ReadInput,
 }
 
 pub(super) fn operation() -> Operation<Ports> {
@@ -32,7 +30,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .human(super::TABLE)
 }
 
-async fn run(call: Call<Ports>, Input { user, topic, group, stale }: Input) -> Result<AclList, OpError> {
+async fn run(call: Call<Ports>, Input { user, topic, group, state }: Input) -> Result<AclList, OpError> {
     let filter = |(resource_type, name): (_, Option<String>)| {
         let (resource_type, name) = (Some(resource_type), Some(name?));
         Some(AclFilter { resource_type, name, pattern: PatternFilter::Match, ..AclFilter::default() })
@@ -43,5 +41,5 @@ async fn run(call: Call<Ports>, Input { user, topic, group, stale }: Input) -> R
         user.as_deref().is_none_or(|user| acl.user == super::user_name(user) || acl.user == WILDCARD)
             && (filters.is_empty() || filters.iter().any(|filter| filter.matches(acl)))
     };
-    Ok(AclList { acls: read(&call, stale).await?.acls.iter().filter(is_wanted).cloned().collect() })
+    Ok(AclList { acls: state.read(&call).await?.acls.iter().filter(is_wanted).cloned().collect() })
 }

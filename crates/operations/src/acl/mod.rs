@@ -6,13 +6,11 @@ mod list;
 mod remove;
 
 use auth::acl::{Acl, AclOperation, AclPermission, CLUSTER_NAME, PatternType, ResourceType, WILDCARD, parse_host};
-use metadata::Metadata;
-use rpc::{Call, Column, Human, OpError, Operation};
+use ports::Ports;
+use rpc::{Column, Human, OpError, Operation};
 use schemars::JsonSchema;
 use serde::de::IntoDeserializer;
 use serde::{Deserialize, Serialize};
-
-use crate::Ports;
 
 pub(crate) fn operations() -> [Operation<Ports>; 3] {
     [add::operation(), list::operation(), remove::operation()]
@@ -91,15 +89,6 @@ impl Rules {
         };
         self.operation.iter().flat_map(|list| list.split(',')).map(parse).collect()
     }
-}
-
-/// Only admins of everything manage ACLs, so only they may hand out credentials for a name that has some.
-pub(crate) fn require_manager(call: &Call<Ports>, metadata: &Metadata, name: &str) -> Result<(), OpError> {
-    if metadata.acls.of_user(name).next().is_none() {
-        return Ok(());
-    }
-    let hint = format!("{name} has ACLs, so only an admin of everything can manage it");
-    rpc::require(&call.principal, auth::Role::Admin, "").map_err(|error| error.hint(hint))
 }
 
 /// Kafka's tools write `User:NAME`.

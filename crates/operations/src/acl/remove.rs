@@ -1,11 +1,12 @@
 //! `acl.remove`: deletes ACLs.
 
 use metadata::Command;
+use ports::Ports;
+use rpc::human::count;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 
 use super::{AclList, Rules};
-use crate::Ports;
-use crate::common::{command, count, latest};
+use crate::common::{command, latest};
 
 pub(super) fn operation() -> Operation<Ports> {
     Operation::new("acl.remove", "Remove ACLs", (Method::Post, "/v1/acls/remove"), run)

@@ -1,11 +1,11 @@
 //! `api-token.create`: creates a token for a program.
 
 use metadata::TokenHolder;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
 use crate::access;
 
 #[derive(Deserialize, JsonSchema)]
@@ -62,7 +62,11 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, Input { name, role, expires }: Input) -> Result<Output, OpError> {
     let grants = access::grants(&call, &role)?;
     let expires = access::expiry::parse(&expires, call.clock.now().wall, auth::limits::API_TOKEN_LIFETIME_MAX)?;
-    crate::acl::require_manager(&call, &*crate::common::latest(&call).await?, &format!("token:{name}"))?;
+    crate::access::credentials::require_acl_manager(
+        &call,
+        &*crate::common::latest(&call).await?,
+        &format!("token:{name}"),
+    )?;
     let roles = access::roles(&grants);
     let holder = TokenHolder::Service { name: name.clone(), grants, created_by: call.principal.name.clone() };
     Ok(Output { name, token: access::issue(&call, holder, expires).await?, roles, expires_ms: expires.0 })

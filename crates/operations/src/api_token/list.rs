@@ -3,21 +3,13 @@
 use auth::Role;
 use itertools::Itertools;
 use metadata::TokenHolder;
+use ports::Ports;
 use rpc::{Call, Column, Example, Guard, Method, OpError, Operation, Permission, READ_ERRORS};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
-use crate::Ports;
 use crate::access;
-use crate::common::read;
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-struct Input {
-    /// Read this node's own copy, which may be behind.
-    #[serde(default)]
-    stale: bool,
-}
+use crate::listing::ReadInput;
 
 #[derive(Serialize, JsonSchema)]
 struct Output {
@@ -53,8 +45,8 @@ pub(crate) fn operation() -> Operation<Ports> {
         .table("/tokens", COLUMNS, "there are no API tokens")
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let (metadata, now) = (read(&call, input.stale).await?, call.clock.now().wall);
+async fn run(call: Call<Ports>, input: ReadInput) -> Result<Output, OpError> {
+    let (metadata, now) = (input.read(&call).await?, call.clock.now().wall);
     let views = metadata.access.tokens.values().filter_map(|token| match &token.holder {
         TokenHolder::Service { name, grants, created_by } if call.principal.may(Role::Admin, name) => Some(TokenView {
             name: name.clone(),

@@ -1,11 +1,11 @@
 //! `api-token.revoke`: deletes a token.
 
 use metadata::AccessChange;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::Ports;
 use crate::access;
 use crate::common::{Named, latest};
 

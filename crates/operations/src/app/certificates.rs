@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::Wall;
 use compute::app::{AppSpec, Tls};
 use metadata::{Metadata, no_secret, secret_purpose};
+use ports::{Ports, failure};
 use rpc::{Call, OpError};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
-use crate::common::{failure, time_text};
+use crate::common::time_text;
 
 /// The certificate of one host.
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -72,13 +72,13 @@ pub(super) fn views(call: &Call<Ports>, metadata: &Metadata, spec: &AppSpec) -> 
     spec.routes.iter().map(|route| &route.host).collect::<BTreeSet<_>>().into_iter().map(view).collect()
 }
 
-/// See [`crate::HealthReport::expiring_secrets`]. A node can tell, because it can open the secrets.
-pub fn expiring_secrets(metadata: &Metadata, vault: &dyn crate::Vault, now: Wall) -> BTreeMap<String, (Wall, Wall)> {
+/// See [`ports::HealthReport::expiring_secrets`]. A node can tell, because it can open the secrets.
+pub fn expiring_secrets(metadata: &Metadata, vault: &dyn ports::Vault, now: Wall) -> BTreeMap<String, (Wall, Wall)> {
     let validity = |secret: &str| {
         let pem = vault.open(&secret_purpose(secret), &metadata.secrets.get(secret)?.value).ok()?;
         let pem = String::from_utf8_lossy(&pem);
         let tls::Description { valid_from, expires, .. } = tls::Identity::from_pem(&pem, &pem).ok()?.description;
-        crate::tls::expiry(valid_from, expires, now).map(|_| (secret.to_owned(), (valid_from, expires)))
+        alerts::expiry(valid_from, expires, now).map(|_| (secret.to_owned(), (valid_from, expires)))
     };
     let secrets: BTreeSet<_> = metadata.apps.values().filter_map(|app| app.spec().tls_secret()).collect();
     secrets.into_iter().filter_map(validity).collect()

@@ -1,11 +1,11 @@
 //! The rights for what an app takes for itself in the whole cluster.
 
 use compute::app::{AppRecord, AppSpec};
-use compute::{Protocol, VmSpec};
 use metadata::Metadata;
+use ports::Ports;
 use rpc::{Call, OpError, Role, require};
 
-use crate::Ports;
+use crate::rights::claim;
 
 /// Checks the roles of `spec`, and the ports, routes and certificate that the app does not have yet.
 pub(super) fn authorize(
@@ -14,7 +14,7 @@ pub(super) fn authorize(
     app: Option<&AppRecord>,
     spec: &AppSpec,
 ) -> Result<(), OpError> {
-    crate::vm::roles::require_all(call, &spec.vm)?;
+    crate::rights::require_vm_roles(call, &spec.vm)?;
     let held = || app.into_iter().flat_map(AppRecord::specs_in_use);
     if let Some(project) = &spec.project
         && !held().any(|old| old.project == spec.project && old.aliases == spec.aliases)
@@ -52,31 +52,10 @@ pub(super) fn authorize(
     Ok(())
 }
 
-/// A VM that has a port of the HTTP entrance gets the requests for all host names, and so needs the right to that port.
-pub(crate) fn authorize_entrance_ports(
-    call: &Call<Ports>,
-    current: Option<&VmSpec>,
-    spec: &VmSpec,
-) -> Result<(), OpError> {
-    let held = current.map_or(&[][..], VmSpec::published_ports);
-    let new = spec
-        .published_ports()
-        .iter()
-        .filter(|port| port.protocol == Protocol::Tcp && held.iter().all(|old| old.host != port.host));
-    new.map(|port| port.host.port())
-        .filter(|number| call.context.entrance_ports.contains(number))
-        .try_for_each(|number| claim(call, &format!("port/{number}/")))
-}
-
 /// The host is reversed, so that a prefix covers a domain with all names below it.
 fn host_right(host: &str, path: &str) -> String {
     let labels: Vec<_> = host.rsplit('.').collect();
     format!("host/{}.{path}/", labels.join("."))
-}
-
-fn claim(call: &Call<Ports>, name: &str) -> Result<(), OpError> {
-    require(&call.principal, Role::Operator, name)
-        .map_err(|error| error.hint(format!("ask an administrator for the role operator:{name}")))
 }
 
 fn is_port_of_a_node(metadata: &Metadata, port: u16) -> bool {

@@ -3,12 +3,13 @@
 use compute::Restart;
 use compute::app::{AppRecord, AppSpec};
 use metadata::{AppChange, Command, Metadata};
+use ports::Ports;
 use rpc::{Call, OpError, Role, require};
 use serde_json::{Value, json};
 
 use super::settings::AppSettings;
-use crate::Ports;
-use crate::manifest::{Change, Kind, Planner, concise, exact_time, items, typed};
+use crate::declaration::change::Change;
+use crate::declaration::{Kind, Planner, concise, exact_time, items, typed};
 use crate::vm::declared::{complete, drop_hidden, pull_if_missing};
 use crate::vm::entry::{self, SENSITIVE, comparable};
 
@@ -61,7 +62,7 @@ fn own_fields(spec: &AppSpec) -> [(&'static str, Value); 17] {
         ("project", json!(project)),
         ("alias", json!(aliases)),
         ("expected_port", json!(expected_port)),
-        ("max_body", json!(limits.body_bytes_max.map(crate::manifest::exact_size))),
+        ("max_body", json!(limits.body_bytes_max.map(crate::declaration::exact_size))),
         ("response_timeout", json!(limits.response_timeout_ms.map(exact_time))),
         ("upload_timeout", json!(limits.upload_timeout_ms.map(exact_time))),
         ("replica_wait", json!(limits.replica_wait_ms.map(exact_time))),

@@ -1,10 +1,10 @@
 //! `app.delete`: removes an app with its replicas.
 
 use metadata::{AppChange, Command};
+use ports::Ports;
 use rpc::{Call, Example, FollowUp, Idempotency, Method, OpError, Operation, Permission};
 
 use super::{AppName, WAIT};
-use crate::Ports;
 use crate::common::{Named, command};
 
 pub(super) fn operation() -> Operation<Ports> {

@@ -4,14 +4,15 @@ use base::{ClusterVersion, ErrorCode};
 use compute::ImageKind;
 use compute::app::{AppRecord, AppSpec};
 use metadata::{AppChange, Metadata};
+use ports::Ports;
+use rpc::human::count;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::settings::{AppSettings, unset};
 use super::{AppView, WAIT, claims};
-use crate::Ports;
-use crate::common::{count, latest};
+use crate::common::latest;
 use crate::vm::settings::{names_a_program, with_flags};
 use crate::warned::Warned;
 

@@ -5,36 +5,25 @@ use std::collections::BTreeMap;
 use compute::app::AppRecord;
 use futures::future::join_all;
 use metadata::{Metadata, NodeRecord};
-use minicbor::{Decode, Encode};
+use ports::{GetPortProblems, Ports};
 use rpc::{Call, Column, Example, Method, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::AppView;
 use super::certificates::{self, CertificateView};
-use crate::common::{age_ms, fan_out_deadline, notes_text, read};
+use crate::common::{age_ms, fan_out_deadline, notes_text};
+use crate::is_loopback;
+use crate::listing::ReadInput;
 use crate::vm::settings_view::SettingsView;
-use crate::{HostCall, Ports, is_loopback};
-
-/// Asks a node which ports of an app it cannot open, and why.
-#[derive(Encode, Decode)]
-pub struct GetPortProblems(#[n(0)] pub String);
-
-impl HostCall for GetPortProblems {
-    const SERVICE: &'static str = "apps/ports";
-    const IS_QUESTION: bool = true;
-    type Answer = BTreeMap<u16, String>;
-}
 
 #[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
 struct Input {
     /// The app's name.
     #[schemars(length(min = 1, max = 50))]
     name: String,
-    /// Answer from this node's copy of the state, without asking the leader.
-    #[serde(default)]
-    stale: bool,
+    #[serde(flatten)]
+    state: ReadInput,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -144,7 +133,7 @@ pub(super) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let metadata = read(&call, input.stale).await?;
+    let metadata = input.state.read(&call).await?;
     let app = super::find(&metadata, &input.name)?;
     let (view, problems) =
         futures::future::join(AppView::current(&call, &metadata, app), port_problems(&call, &metadata, app)).await;

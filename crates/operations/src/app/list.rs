@@ -1,26 +1,13 @@
 //! `app.list`: all apps.
 
+use ports::Ports;
 use rpc::{Call, Column, Example, Guard, Method, OpError, Operation};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::AppView;
-use crate::Ports;
-use crate::common::{keys_after, page, read};
-use crate::vm::SilentNodes;
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-struct Input {
-    /// Only apps whose names come after this one: the `next` of the answer before.
-    after: Option<String>,
-    /// How many apps to return at most.
-    #[schemars(range(min = 1))]
-    limit: Option<u32>,
-    /// Answer from this node's copy of the state, without asking the leader.
-    #[serde(default)]
-    stale: bool,
-}
+use crate::listing::ListInput;
+use crate::silent_nodes::SilentNodes;
 
 #[derive(Serialize, JsonSchema)]
 struct Output {
@@ -54,14 +41,15 @@ pub(super) fn operation() -> Operation<Ports> {
         .table("/apps", COLUMNS, "no apps; create one with `muster app deploy NAME --image IMAGE`")
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let metadata = read(&call, input.stale).await?;
+async fn run(call: Call<Ports>, input: ListInput) -> Result<Output, OpError> {
+    let metadata = input.read(&call).await?;
     let replicas = metadata.vms.values().filter(|vm| vm.spec.app().is_some());
     let hosts = replicas.filter_map(compute::VmRecord::reporting_node).collect();
     let silent = SilentNodes::among(&call, hosts).await;
-    let visible = metadata.apps.range(keys_after(input.after)).filter(|(name, _)| call.principal.sees(name));
-    let views = visible.map(|(_, app)| AppView::new(&call, &metadata, app, &silent));
-    let size = |app: &AppView| 4_096 + app.reason.len() + 640 * app.vms.len();
-    let (apps, next) = page(views, input.limit, size, |last| last.name.clone());
+    let (apps, next) = input.page(
+        metadata.apps.range(input.range()),
+        |name| call.principal.sees(name),
+        |_, app| Some(AppView::new(&call, &metadata, app, &silent)),
+    );
     Ok(Output { apps, next })
 }

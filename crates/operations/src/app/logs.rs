@@ -8,12 +8,12 @@ use futures::StreamExt;
 use futures::future::{Either, select};
 use futures::stream::{Peekable, SelectAll, try_unfold, unfold};
 use metadata::{Metadata, console_topic};
+use ports::{ConsoleFrom, ConsoleLine, Ports, failure};
 use rpc::{Call, Example, Limits, Method, OpError, Operation, READ_ERRORS, Scope, Typed};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::common::{failure, latest};
-use crate::{ConsoleFrom, ConsoleLine, Ports};
+use crate::common::latest;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

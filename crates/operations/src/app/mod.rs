@@ -17,13 +17,12 @@ pub(crate) mod wait;
 
 use compute::app::{AppRecord, AppSpec};
 use metadata::{AppChange, Command, Metadata};
+use ports::Ports;
 use rpc::{Call, FollowUp, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-pub use self::inspect::GetPortProblems;
 use self::view::AppView;
-use crate::Ports;
 use crate::common::command;
 
 const WAIT: FollowUp = FollowUp {

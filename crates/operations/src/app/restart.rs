@@ -1,9 +1,9 @@
 //! `app.restart`: replaces all replicas.
 
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 
 use super::{AppName, AppView, WAIT};
-use crate::Ports;
 use crate::common::latest;
 
 pub(super) fn operation() -> Operation<Ports> {

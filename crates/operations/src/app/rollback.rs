@@ -1,11 +1,11 @@
 //! `app.rollback`: rolls out the settings of an earlier revision.
 
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{AppView, WAIT};
-use crate::Ports;
 use crate::common::latest;
 
 #[derive(Deserialize, JsonSchema)]

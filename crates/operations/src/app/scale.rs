@@ -1,13 +1,14 @@
 //! `app.scale`: sets the number of replicas.
 
 use metadata::AppChange;
+use ports::Ports;
+use rpc::human::count;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{AppView, WAIT};
-use crate::Ports;
-use crate::common::{count, latest};
+use crate::common::latest;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -3,13 +3,14 @@
 use compute::app::{AppRecord, Replica};
 use compute::{VmPhase, VmRecord};
 use metadata::Metadata;
-use rpc::{Call, human};
+use ports::{Ports, node_name};
+use rpc::Call;
+use rpc::human::{self, count};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
-use crate::common::{age_ms, count, node_name};
-use crate::vm::SilentNodes;
+use crate::common::age_ms;
+use crate::silent_nodes::SilentNodes;
 
 /// An app.
 #[derive(Serialize, Deserialize, JsonSchema)]

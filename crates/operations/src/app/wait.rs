@@ -5,6 +5,7 @@ use compute::app::{AppRecord, RolloutFailure};
 use futures::future::select;
 use futures::{StreamExt, TryStreamExt};
 use metadata::Metadata;
+use ports::{ConsoleFrom, Ports};
 use rpc::{Call, Example, Limits, Method, OpError, Operation, READ_ERRORS, Scope, Typed, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -13,7 +14,6 @@ use super::inspect::port_problems;
 use super::logs::{self, ReplicaLine};
 use super::view::{AppView, ReplicaView};
 use crate::common::{latest, notes_text};
-use crate::{ConsoleFrom, Ports};
 
 /// The return of a node changes nothing in the tables.
 const LOOK_EVERY: Millis = Millis(1_000);

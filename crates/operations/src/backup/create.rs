@@ -1,14 +1,12 @@
 //! `backup.create`: saves the cluster while it runs.
 
+use ports::{BackupAction, BackupOptions, BackupStep, BackupView, Ports, StoreAccess};
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::calls::BackupView;
-use super::calls::{BackupAction, BackupOptions, BackupStep, StoreAccess};
 use super::progress::{contents, size, text};
 use super::store::{Store, duration_ms, on_store};
-use crate::Ports;
 
 #[derive(Deserialize, JsonSchema)]
 struct Input {

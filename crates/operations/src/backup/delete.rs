@@ -1,13 +1,12 @@
 //! `backup.delete`: removes a backup from its store.
 
+use ports::{BackupAction, BackupStep, Ports, StoreAccess};
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::calls::{BackupAction, BackupStep, StoreAccess};
 use super::progress::text;
 use super::store::{Store, on_store};
-use crate::Ports;
 
 #[derive(Deserialize, JsonSchema)]
 struct Input {

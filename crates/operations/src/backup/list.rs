@@ -1,13 +1,12 @@
 //! `backup.list`: the backups in a store.
 
+use ports::{BackupAction, BackupView, Ports, StoreAccess};
 use rpc::{Call, Example, Method, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::calls::{BackupAction, BackupView, StoreAccess};
 use super::progress::{contents, size};
 use super::store::{Store, on_store};
-use crate::Ports;
 
 /// Of a cluster's id, in the table.
 const CLUSTER_DIGITS: usize = 8;

@@ -1,11 +1,11 @@
 //! Backups and their progress as text.
 
-use rpc::human;
-pub(super) use rpc::human::size_rounded_up as size;
+use ports::{BackupStep, BackupView};
+use rpc::human::{self, count};
 
-use super::calls::{BackupStep, BackupView};
-use crate::common::count;
 use crate::common::notes_text;
+
+pub(super) use rpc::human::size_rounded_up as size;
 
 /// Such as `2 topics, 1 VM`.
 pub(super) fn contents(backup: &BackupView) -> String {

@@ -1,13 +1,12 @@
 //! `backup.restore`: brings back a cluster, or one part of it.
 
+use ports::{BackupAction, BackupStep, Ports, RestoreOptions, Restored, StoreAccess};
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::calls::{BackupAction, BackupStep, RestoreOptions, Restored, StoreAccess};
 use super::progress::text;
 use super::store::{Store, backup_name, on_store};
-use crate::Ports;
 
 #[derive(Deserialize, JsonSchema)]
 struct Input {

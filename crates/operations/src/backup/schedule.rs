@@ -3,15 +3,14 @@
 use base::{Millis, Wall};
 use metadata::limits::BACKUP_EVERY_MIN;
 use metadata::{BACKUP_STORE_PURPOSE, BackupChange, BackupSchedule, Command};
+use ports::{BackupAction, Ports, StoreAccess, failure};
 use rpc::{Call, Example, Idempotency, Local, Method, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::calls::{BackupAction, StoreAccess};
 use super::status::{Status, text, view};
 use super::store::{Store, duration_ms, on_store};
-use crate::Ports;
-use crate::common::{command, failure, moment};
+use crate::common::{command, moment};
 
 const DAY: Millis = Millis(24 * 3_600_000);
 

@@ -2,12 +2,12 @@
 
 use itertools::Itertools;
 use metadata::Metadata;
+use ports::{Ports, node_name};
 use rpc::{Call, Example, Method, OpError, Operation, Role, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
-use crate::common::{age_ms, latest, node_name};
+use crate::common::{age_ms, latest};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

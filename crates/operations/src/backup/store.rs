@@ -3,11 +3,10 @@
 use base::{ClusterVersion, ErrorCode, NodeId};
 use futures::{StreamExt, stream};
 use metadata::{BACKUP_STORE_PURPOSE, BackupSchedule, Metadata};
+use ports::{BackupAction, BackupRequest, BackupStep, Ports, RunBackup, StoreAccess, failure, node_name, unexpected};
 use rpc::{Call, Local, OpError, Operation, Permission, Scope, Typed, WRITE_ERRORS};
 
-use super::calls::{BackupAction, BackupRequest, BackupStep, RunBackup, StoreAccess};
-use crate::Ports;
-use crate::common::{failure, find_node, latest, node_name, unexpected, within};
+use crate::common::{find_node, latest, within};
 
 /// What all operations on a store have in common.
 pub(super) fn on_store(operation: Operation<Ports>) -> Operation<Ports> {

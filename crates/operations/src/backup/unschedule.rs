@@ -1,10 +1,10 @@
 //! `backup.unschedule`: ends the schedule.
 
 use metadata::{BackupChange, Command};
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, NoInput, OpError, Operation, Permission};
 
 use super::status::{Status, text, view};
-use crate::Ports;
 use crate::common::command;
 
 pub(super) fn operation() -> Operation<Ports> {

@@ -1,13 +1,12 @@
 //! `backup.verify`: reads all of a backup.
 
+use ports::{BackupAction, BackupStep, Ports, StoreAccess};
 use rpc::{Call, Example, Method, OpError, Operation, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::calls::{BackupAction, BackupStep, StoreAccess};
 use super::progress::{contents, size, text};
 use super::store::{Store, backup_name, on_store};
-use crate::Ports;
 
 #[derive(Deserialize, JsonSchema)]
 struct Input {

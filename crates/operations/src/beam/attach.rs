@@ -4,15 +4,15 @@ use base::{ErrorCode, Millis};
 use beam::{Cookie, NodeName, Sample, Seed, Silent, Tls};
 use metadata::limits::{ATTACHMENT_PEM_BYTES_MAX, SAMPLE_INTERVAL_DEFAULT};
 use metadata::{BeamChange, BeamSettings, BeamTls, Command};
+use ports::{BEAM_SECRET, Ports, ProbeCluster, failure, known_nodes, node_name};
+use rpc::human::count;
 use rpc::{Call, Example, Idempotency, Local, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::calls::{BEAM_SECRET, ProbeCluster, known_nodes};
 use super::list::AttachmentView;
 use super::{holder, text};
-use crate::Ports;
-use crate::common::{command, count, failure, latest, node_name};
+use crate::common::{command, latest};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -166,5 +166,5 @@ async fn probe(call: &Call<Ports>, name: &str, settings: &BeamSettings) -> Resul
 fn render(Output { attachment, silent }: Output) -> String {
     let AttachmentView { name, nodes, holder, .. } = attachment;
     let title = format!("attached {name} through {holder}, and found {}", count(nodes.len(), "node"));
-    text::paragraphs([text::section(&title, nodes), text::silent(&silent)])
+    rpc::human::paragraphs([text::section(&title, nodes), text::silent(&silent)])
 }

@@ -1,13 +1,12 @@
 //! `beam.call`: calls a function on a node.
 
 use beam::Returned;
+use ports::{BeamRequest, Ports};
 use rpc::{Call, Example, Limits, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::calls::BeamRequest;
 use super::holder::Attached;
-use crate::Ports;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 
 use base::Wall;
 use beam::{Memory, NodeSample};
+use ports::Ports;
+use records::{sample_at, sample_of};
 use rpc::{Call, Example, Method, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::history::{sample_at, sample_of};
 use super::holder::{self, Attached};
 use crate::common::time_text;
 use crate::usage::history::Chart;
-use crate::{Period, Ports, read_rounds};
+use crate::{Period, read_rounds};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -2,12 +2,12 @@
 
 use base::ErrorCode;
 use metadata::{BeamChange, Command, samples_topic};
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::holder;
-use crate::Ports;
 use crate::common::command;
 
 #[derive(Deserialize, JsonSchema)]

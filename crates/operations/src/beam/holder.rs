@@ -8,13 +8,12 @@ use engine::{Request, Target};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Either, select};
 use metadata::{Attachment, Metadata};
+use ports::{AskHolder, BeamOutcome, BeamRequest, Core, Ports, failure, unexpected};
 use rpc::{Call, OpError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::calls::{AskHolder, BeamOutcome, BeamRequest};
-use crate::common::{failure, latest, unexpected};
-use crate::{Core, Ports};
+use crate::common::latest;
 
 pub(super) const HOW_TO_ATTACH: &str = "attach one with `muster beam attach NAME --node NODE@HOST --cookie-file FILE`";
 /// How long a read waits for muster's leader. After that it uses this node's copy of the state.

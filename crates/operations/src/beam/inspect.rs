@@ -1,14 +1,13 @@
 //! `beam.inspect` and `beam.state`: one process, without and with the application's data.
 
 use beam::{Inspection, ProcessState, Target};
+use ports::{BeamRequest, Ports};
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::calls::BeamRequest;
 use super::holder::Attached;
 use super::{ProcessInput, text};
-use crate::Ports;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct WithState {
@@ -71,7 +70,7 @@ fn render(it: Inspection) -> String {
         ("traps exits", if it.trap_exit { "yes" } else { "no" }.to_owned()),
     ];
     let facts = facts.iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| format!("{name:<14}{value}"));
-    text::paragraphs([
+    rpc::human::paragraphs([
         text::section(&text::process(process.name.as_deref(), &process.pid, &process.node), facts),
         text::section("Links", it.links),
         text::section("Monitors", it.monitors),
@@ -81,7 +80,7 @@ fn render(it: Inspection) -> String {
 }
 
 fn render_with_state(WithState { inspection, data }: WithState) -> String {
-    text::paragraphs([
+    rpc::human::paragraphs([
         render(inspection),
         text::section("Dictionary", data.dictionary),
         text::section("Messages", data.messages),

@@ -1,13 +1,12 @@
 //! `beam.kill`: sends an exit signal.
 
 use beam::Affected;
+use ports::{BeamRequest, Ports};
 use rpc::{Call, Example, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::calls::BeamRequest;
 use super::{ProcessInput, text};
-use crate::Ports;
 
 #[derive(Deserialize, JsonSchema)]
 struct Input {

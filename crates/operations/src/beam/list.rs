@@ -1,21 +1,14 @@
 //! `beam.list`: the attached Erlang clusters.
 
 use metadata::{Attachment, Metadata, samples_topic};
+use ports::{Ports, node_name};
 use rpc::{Call, Example, Guard, Method, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::holder::HOW_TO_ATTACH;
-use crate::Ports;
-use crate::common::{age_ms, node_name, read};
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-struct Input {
-    /// Answer from this node's copy of the state, without asking the leader.
-    #[serde(default)]
-    stale: bool,
-}
+use crate::common::age_ms;
+use crate::listing::ReadInput;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
@@ -69,8 +62,8 @@ pub(super) fn operation() -> Operation<Ports> {
         .escaped_text(render)
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let metadata = read(&call, input.stale).await?;
+async fn run(call: Call<Ports>, input: ReadInput) -> Result<Output, OpError> {
+    let metadata = input.read(&call).await?;
     let visible = metadata.attachments.iter().filter(|(name, _)| call.principal.sees(name));
     Ok(Output { clusters: visible.map(|(name, it)| AttachmentView::new(&call, &metadata, name, it)).collect() })
 }

@@ -3,14 +3,13 @@
 use beam::limits::MODULE_BYTES_MAX;
 use beam::{LoadOptions, Loaded};
 use data_encoding::{BASE64, HEXLOWER};
+use ports::{BeamRequest, Ports};
 use rpc::{Call, Column, Example, Guard, Local, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::calls::BeamRequest;
 use super::holder::Attached;
-use crate::Ports;
 use crate::common::not_valid;
 
 #[derive(Deserialize, JsonSchema)]

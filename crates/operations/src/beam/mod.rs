@@ -2,10 +2,8 @@
 
 mod attach;
 mod call;
-pub(crate) mod calls;
 mod chart;
 mod detach;
-pub(crate) mod history;
 mod holder;
 mod inspect;
 mod kill;
@@ -23,13 +21,12 @@ pub(crate) mod tree;
 
 use base::{ErrorCode, Millis};
 use beam::Affected;
+use ports::{BeamRequest, Ports};
 use rpc::{Call, Guard, Idempotency, Limits, OpError, Operation, Permission, READ_ERRORS, Scope};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use self::calls::BeamRequest;
 use self::holder::Attached;
-use crate::Ports;
 
 /// Shorter than that of other operations, because one silent Erlang node uses all of it.
 const DEADLINE: Millis = Millis(10_000);

@@ -1,14 +1,13 @@
 //! `beam.ets` and `beam.ports`: tables and ports, with their owners.
 
 use beam::{PortRank, Tables};
+use ports::{BeamRequest, Ports};
 use rpc::{Call, Column, Example, Method, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::calls::BeamRequest;
 use super::holder::Attached;
 use super::text;
-use crate::Ports;
 
 const LIMIT_DEFAULT: u32 = 20;
 
@@ -70,7 +69,7 @@ pub(super) fn tables() -> Operation<Ports> {
         .positional(&["cluster"])
         .short(&[("cluster", 'c'), ("limit", 'n')])
         .escaped_text(|it: Tables| {
-            text::paragraphs([
+            rpc::human::paragraphs([
                 human::table_of(TABLES, &it.tables),
                 format!(
                     "{} of {} tables; their memory is without binaries of more than 64 bytes",
@@ -90,7 +89,7 @@ pub(super) fn ports() -> Operation<Ports> {
         .positional(&["cluster"])
         .short(&[("cluster", 'c'), ("limit", 'n')])
         .escaped_text(|it: beam::Ports| {
-            text::paragraphs([
+            rpc::human::paragraphs([
                 human::table_of(PORTS, &it.ports),
                 format!("{} of {} ports", it.ports.len(), it.total),
                 text::silent(&it.silent),

@@ -1,14 +1,13 @@
 //! `beam.restart`: has a supervisor restart a child.
 
 use beam::Restarted;
+use ports::{BeamRequest, Ports};
 use rpc::{Call, Example, Limits, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::ProcessInput;
-use super::calls::BeamRequest;
 use super::holder::Attached;
-use crate::Ports;
 
 #[derive(Deserialize, JsonSchema)]
 struct Input {

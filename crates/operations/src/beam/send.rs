@@ -1,13 +1,12 @@
 //! `beam.send`: sends a message to a process.
 
 use beam::Affected;
+use ports::{BeamRequest, Ports};
 use rpc::{Call, Example, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::calls::BeamRequest;
 use super::{ProcessInput, text};
-use crate::Ports;
 
 #[derive(Deserialize, JsonSchema)]
 struct Input {

@@ -7,15 +7,15 @@ use jiff::fmt::temporal::Pieces;
 use jiff::tz::Offset;
 use metadata::limits::SAMPLE_INTERVAL_DEFAULT;
 use metadata::samples_topic;
-use rpc::{Call, Example, Local, Method, OpError, Operation, human};
+use ports::{BeamRequest, Ports, unexpected};
+use rpc::human::{self, count};
+use rpc::{Call, Example, Local, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::calls::BeamRequest;
 use super::holder::{self, Attached};
-use super::{history, text};
-use crate::Ports;
-use crate::common::{count, moment, unexpected};
+use super::text;
+use crate::common::moment;
 
 /// How far a sample may be from the time that was asked for, beyond the interval. People give times in minutes.
 const TOLERANCE_MS: u64 = 60_000;
@@ -86,7 +86,7 @@ async fn recorded(call: &Call<Ports>, cluster: String, at: Wall, zone: Offset) -
     let Some(group) = metadata.topics.get(&samples_topic(&cluster)).and_then(|topic| topic.partitions.first()) else {
         return Err(attachment.err().unwrap_or_else(unexpected));
     };
-    let found = history::sample_at(&*call.context.core, *group, at, call.deadline).await?;
+    let found = records::sample_at(&*call.context.core, *group, at, call.deadline).await?;
     let missing = || OpError::not_found(format!("there is no sample of {cluster} from that time"));
     let (time, sample) = found.ok_or_else(missing)?;
     let second = Timestamp::from_second(time.0 / 1_000).map_err(|_| missing())?;
@@ -114,7 +114,7 @@ fn render(Output { cluster, recorded, gap_ms, status, .. }: Output) -> String {
     let silent = status.silent.iter().map(|silent| vec![silent.node.clone(), "no answer".to_owned()]);
     let mut rows: Vec<_> = status.nodes.iter().map(|node| row(node, &status)).chain(silent).collect();
     rows.sort();
-    text::paragraphs([
+    rpc::human::paragraphs([
         format!("{cluster}{when}: {nodes}, {problems}"),
         gap.unwrap_or_default(),
         human::table(&["NODE", "VERSION", "UP", "MEMORY", "PROCESSES", "PORTS", "ATOMS", "RUN QUEUE", "SEES"], &rows),

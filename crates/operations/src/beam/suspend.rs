@@ -1,11 +1,10 @@
 //! `beam.suspend` and its inverse, `beam.resume`.
 
 use beam::Affected;
+use ports::{BeamRequest, Ports};
 use rpc::{Call, Example, Method, Operation};
 
-use super::calls::BeamRequest;
 use super::{ProcessInput, act, text};
-use crate::Ports;
 
 pub(super) fn suspend() -> Operation<Ports> {
     let run = |call: Call<Ports>, input: ProcessInput| async move {

@@ -2,11 +2,6 @@
 
 use beam::{Affected, Silent};
 
-/// Joins the parts that are not empty.
-pub(crate) fn paragraphs(parts: impl IntoIterator<Item = String>) -> String {
-    parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n\n")
-}
-
 /// A title with indented items. Empty without items.
 pub(crate) fn section(title: &str, items: impl IntoIterator<Item = String>) -> String {
     let body: String = items.into_iter().map(|item| format!("\n{item}").replace('\n', "\n  ")).collect();

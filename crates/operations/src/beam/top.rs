@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use beam::{Process, SortBy, Top, TopOptions};
+use ports::{BeamRequest, Ports};
 use rpc::{Call, Example, Method, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::calls::BeamRequest;
 use super::holder::{Attached, time_left};
 use super::text;
-use crate::Ports;
 
 const LIMIT_DEFAULT: u32 = 20;
 
@@ -89,7 +88,7 @@ fn render(top: Top) -> String {
         ]
     };
     let rows: Vec<_> = top.processes.into_iter().map(row).collect();
-    text::paragraphs([
+    rpc::human::paragraphs([
         human::table(
             &["NODE", "PID", "NAME OR INITIAL CALL", "MEMORY", "BINARIES", "REDUCTIONS", "QUEUE", "CURRENT FUNCTION"],
             &rows,

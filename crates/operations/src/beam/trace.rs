@@ -7,14 +7,12 @@ use beam::{Activity, TraceEvent, TraceKind, TraceOptions};
 use futures::future::ready;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
+use ports::{Ports, TraceOnHolder, failure};
 use rpc::{Call, Example, Method, OpError, Operation, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::calls::TraceOnHolder;
 use super::holder::{self, Attached};
-use crate::Ports;
-use crate::common::failure;
 
 const DURATION_DEFAULT: Duration = Duration::from_secs(15);
 const COUNT_DEFAULT: u32 = 100;

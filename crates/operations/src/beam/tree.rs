@@ -1,14 +1,13 @@
 //! `beam.tree`: supervision trees.
 
 use beam::{Tree, TreeEntry, TreeOptions};
+use ports::{BeamRequest, Ports};
 use rpc::{Call, Example, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::calls::BeamRequest;
 use super::holder::Attached;
 use super::text;
-use crate::Ports;
 
 /// Deeper levels are not indented further.
 const INDENT_MAX: u32 = 64;
@@ -52,7 +51,7 @@ fn render(tree: Tree) -> String {
     });
     let truncated = text::section("Too large to show in full (use --app, --root or --depth)", tree.truncated);
     let empty = tree.entries.is_empty().then(|| "no supervision trees".to_owned());
-    text::paragraphs(trees.chain(empty).chain([truncated, text::silent(&tree.silent)]))
+    rpc::human::paragraphs(trees.chain(empty).chain([truncated, text::silent(&tree.silent)]))
 }
 
 /// Drawn from the bottom up, because a branch's shape depends on whether siblings follow.
@@ -78,7 +77,7 @@ fn label(TreeEntry { id, name, pid, note, label, restarts, .. }: &TreeEntry) -> 
             it.last_s.map(|s| format!(", the last {} ago", rpc::human::duration(s.max(1).saturating_mul(1_000))));
         format!(
             "[{}{}; allows {} in {}s]",
-            crate::common::count(it.count as usize, "restart"),
+            rpc::human::count(it.count as usize, "restart"),
             last.unwrap_or_default(),
             it.intensity,
             it.period_s

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use metadata::{Command, Metadata, cluster_settings};
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
+use ports::Ports;
+use rpc::human::{self, count};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stream::topic;
 
-use crate::Ports;
-use crate::common::{command, count, not_valid};
+use crate::common::{command, not_valid};
 use crate::topic::configure::DEFAULT;
 
 #[derive(Deserialize, JsonSchema)]

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use base::{Distribution, GroupId, Millis};
 use engine::{ConsensusStats, GroupConsensus, Reply, Request};
 use metadata::Metadata;
-use rpc::{Call, Example, Method, NoInput, OpError, Operation, READ_ERRORS, Scope, human};
+use ports::{Ports, node_name};
+use rpc::human::{self, count};
+use rpc::{Call, Example, Method, NoInput, OpError, Operation, READ_ERRORS, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
-use crate::common::{NodeAnswer, ask_every, count, node_name};
+use crate::common::{NodeAnswer, ask_every};
 use crate::group::replicas::group_name;
 use crate::limits::{CONSENSUS_GROUPS_LISTED_MAX, HEARTBEAT_LATE_AFTER};
 
@@ -200,7 +201,7 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
     });
     let asked = asked.await;
     if asked.is_empty() {
-        return Err(super::status::not_a_member_yet(&call).await);
+        return Err(crate::survey::not_a_member_yet(&call).await);
     }
     let groups = notable(&metadata, &asked);
     let nodes = asked.into_iter().map(|one| entry(one, metadata.is_large())).collect();

@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 
 use metadata::{Command, Metadata};
+use ports::Ports;
 use rpc::{Call, OpError, Role};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::configure::{caveats, checked, data_loss};
-use crate::Ports;
-use crate::manifest::{Change, Kind, Planner, typed};
+use crate::declaration::change::Change;
+use crate::declaration::{Kind, Planner, typed};
 use crate::topic::configure::DEFAULT;
 
 /// The entry has no `state`, so it is never absent.

@@ -1,10 +1,10 @@
 //! `cluster.hold`: keeps the cluster version from rising.
 
 use metadata::Command;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, NoInput, OpError, Operation, Permission};
 
 use super::{Held, held};
-use crate::Ports;
 use crate::common::latest;
 
 pub(crate) fn operation() -> Operation<Ports> {

@@ -1,11 +1,11 @@
 //! The cluster as a whole.
 
 use metadata::Command;
+use ports::Ports;
 use rpc::{Call, OpError};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
 use crate::common::command;
 
 mod configure;
@@ -18,7 +18,7 @@ pub(crate) mod status;
 mod tolerance;
 pub(crate) mod version;
 
-pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
+pub(crate) fn operations() -> Vec<rpc::Operation<ports::Ports>> {
     vec![
         configure::operation(),
         consensus::operation(),

@@ -1,10 +1,10 @@
 //! `cluster.release`: lets the cluster version rise again.
 
 use metadata::Command;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, NoInput, OpError, Operation, Permission};
 
 use super::{Held, held};
-use crate::Ports;
 
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("cluster.release", "Let the cluster version rise again", (Method::Post, "/v1/cluster/release"), run)

@@ -1,11 +1,11 @@
 //! `cluster.settings`: the settings of the whole cluster.
 
 use metadata::cluster_settings::{self, ClusterSetting};
+use ports::Ports;
 use rpc::{Call, Column, Example, Method, NoInput, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
 use crate::common::latest;
 
 #[derive(Serialize, Deserialize, JsonSchema)]

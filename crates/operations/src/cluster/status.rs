@@ -6,8 +6,8 @@ mod text;
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::{GroupId, NodeId};
-use engine::Request;
 use metadata::{Metadata, PartitionRecord};
+use ports::{Ports, node_name};
 use rpc::{Call, Example, Guard, Method, NoInput, OpError, Operation, READ_ERRORS, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -15,11 +15,10 @@ use wire::RaftTiming;
 
 use super::tolerance::{self, Voters};
 use super::version::{self, VersionView};
-use crate::Ports;
-use crate::common::{NodeAnswer, ask_every_node, node_name, some_names, statuses};
+use crate::common::{NodeAnswer, ask_every_node, leaders, some_names, statuses};
 use crate::node::list::{NodeView, best_informed, views_with_usage};
 use crate::rights;
-use crate::topic::leaders;
+use crate::survey::not_a_member_yet;
 use crate::vm::VmView;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -126,7 +125,7 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
 
 /// The VMs that the caller may see, by name.
 fn vm_views(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]) -> Vec<VmView> {
-    let silent = crate::vm::SilentNodes::from_answers(asked);
+    let silent = crate::silent_nodes::SilentNodes::from_answers(asked);
     metadata
         .vm_names
         .values()
@@ -164,18 +163,6 @@ fn topic_statuses(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer])
         });
     }
     statuses
-}
-
-/// The failure of a node that is not a member yet, with the reason.
-pub(crate) async fn not_a_member_yet(call: &Call<Ports>) -> OpError {
-    let status = call.context.core.request(engine::Target::Here, call.deadline, Request::Status).await;
-    let reason = match status {
-        Ok(engine::Reply::Status(status)) => status.reason,
-        Ok(_) => String::new(),
-        Err(error) => error.message,
-    };
-    OpError::new(base::ErrorCode::NoLeader, format!("this node has not joined a cluster yet: {reason}"))
-        .hint("wait until it has joined; its log says what it is waiting for")
 }
 
 fn meta_view(metadata: &Metadata, asked: &[NodeAnswer]) -> MetaView {
@@ -255,12 +242,12 @@ fn lost_records(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]) -
     let mut warnings = Vec::new();
     for node in asked {
         let Ok(status) = &node.answer else { continue };
-        for replica in &status.groups {
-            let Some(lost) = &replica.lost else { continue };
+        for replica in status.groups.iter().filter(|it| it.lost.is_some()) {
             let Some(partition) = metadata.partitions.get(&replica.group) else { continue };
             if !rights::sees_topic(call, &partition.topic) {
                 continue;
             }
+            let Some(lost) = &replica.lost else { continue };
             let ranges: Vec<_> = lost.iter().map(|range| format!("{} to {}", range.first, range.next - 1)).collect();
             let next_offset = lost.last().map_or(0, |range| range.next);
             let segment_end = lost.last().map_or(0, |range| range.segment_end);

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Mesh, NodeId};
 use itertools::Itertools;
-
-use crate::common::count;
+use rpc::human::count;
 
 /// The voters of one group, by node.
 pub(crate) struct Voters<'a> {

@@ -1,19 +1,17 @@
 //! `cluster.version`: shows the cluster version, and what keeps it from rising.
 
 use metadata::Metadata;
+use ports::Ports;
 use rpc::{Call, Example, Guard, Method, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
-use crate::common::read;
+use crate::listing::ReadInput;
 
 #[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
 struct Input {
-    /// Answer from this node's own copy, which may be behind, without asking the leader.
-    #[serde(default)]
-    stale: bool,
+    #[serde(flatten)]
+    state: ReadInput,
 }
 
 /// The version of formats and features that all nodes use together.
@@ -47,9 +45,9 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<VersionView, OpError> {
-    let metadata = read(&call, input.stale).await?;
+    let metadata = input.state.read(&call).await?;
     if metadata.nodes.is_empty() {
-        return Err(super::status::not_a_member_yet(&call).await);
+        return Err(crate::survey::not_a_member_yet(&call).await);
     }
     Ok(view(&metadata))
 }

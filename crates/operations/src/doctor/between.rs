@@ -4,10 +4,11 @@ use std::net::SocketAddr;
 
 use base::Mesh;
 use base::limits::NODE_UNREACHABLE_AFTER;
-use rpc::human;
+use ports::{Finding, Link};
+use rpc::human::{self, count};
 
-use super::{Examined, Finding, Link};
-use crate::common::{count, some_names};
+use super::Examined;
+use crate::common::some_names;
 use crate::limits::PEER_ROUND_TRIP_WARNING;
 use crate::survey::{Silence, Surveyed};
 
@@ -173,7 +174,7 @@ mod tests {
     use metadata::{NodeLifecycle, NodeRecord};
 
     use super::*;
-    use crate::doctor::{Examination, Severity};
+    use ports::{Examination, Severity};
 
     /// What is wrong with three healthy nodes after `fault`.
     fn check(fault: impl Fn(&mut Vec<Node>), expect: &[&str]) {

@@ -1,72 +1,11 @@
-//! What the doctor finds, on a host or between hosts, and how it is shown.
+//! Sums up and shows the doctor's findings.
 
-use minicbor::{Decode, Encode};
-use rpc::human;
+use ports::{Finding, Severity};
+use rpc::human::{self, count};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::common::{count, some_names};
-use crate::limits::{CLOCK_SKEW_ERROR, CLOCK_SKEW_WARNING};
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode, Serialize, Deserialize, JsonSchema)]
-#[cbor(index_only)]
-#[serde(rename_all = "snake_case")]
-pub enum Severity {
-    #[n(0)]
-    Ok,
-    #[n(1)]
-    Warning,
-    #[n(2)]
-    Error,
-}
-
-/// The result of one check.
-#[derive(Clone, Debug, Encode, Decode, Serialize, Deserialize, JsonSchema)]
-pub struct Finding {
-    /// The node that it is about; null for a host that was checked without its node.
-    #[n(0)]
-    pub node: Option<String>,
-    /// Such as `ports`, `clock`, `disk-sync` or `peers`.
-    #[n(1)]
-    pub check: String,
-    #[n(2)]
-    pub severity: Severity,
-    #[n(3)]
-    pub message: String,
-    /// What to do; null if all is well.
-    #[n(4)]
-    pub remedy: Option<String>,
-}
-
-impl Finding {
-    pub fn ok(check: &str, message: impl Into<String>) -> Finding {
-        Finding { node: None, check: check.to_owned(), severity: Severity::Ok, message: message.into(), remedy: None }
-    }
-
-    /// The node works, but worse than it could.
-    pub fn warning(check: &str, message: impl Into<String>, remedy: impl Into<String>) -> Finding {
-        Finding { severity: Severity::Warning, remedy: Some(remedy.into()), ..Finding::ok(check, message) }
-    }
-
-    /// The node does not work, or will not.
-    pub fn error(check: &str, message: impl Into<String>, remedy: impl Into<String>) -> Finding {
-        Finding { severity: Severity::Error, ..Finding::warning(check, message, remedy) }
-    }
-
-    /// Judges a clock that is `ahead_ms` ahead of that of `reference`.
-    #[must_use]
-    pub fn of_clock_skew(ahead_ms: i64, reference: &str) -> Finding {
-        let (check, skew) = ("clock-skew", ahead_ms.unsigned_abs());
-        if skew < CLOCK_SKEW_WARNING.0 {
-            return Finding::ok(check, format!("the clock agrees with that of {reference}"));
-        }
-        let direction = if ahead_ms > 0 { "ahead of" } else { "behind" };
-        let message = format!("the clock is {} {direction} that of {reference}", human::duration(skew));
-        let remedy = "synchronize the clocks of all hosts, for example with `timedatectl set-ntp true` or chrony";
-        let severity = if skew < CLOCK_SKEW_ERROR.0 { Severity::Warning } else { Severity::Error };
-        Finding { severity, ..Finding::warning(check, message, remedy) }
-    }
-}
+use crate::common::some_names;
 
 /// Everything that the doctor found.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

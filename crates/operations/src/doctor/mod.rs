@@ -3,65 +3,18 @@
 mod between;
 mod finding;
 
-use base::{Millis, Mono, NodeId, Wall};
+use base::{Millis, Mono, NodeId};
 use engine::RequestError;
-use minicbor::{Decode, Encode};
+use ports::{Examination, Examine, GetTime, Ports};
 use rpc::{Call, Example, Limits, Method, NoInput, OpError, Operation, Permission, Scope};
 
 pub use self::between::is_loopback;
-pub use self::finding::{Diagnosis, Finding, Severity, clock_lead_ms};
+pub use self::finding::{Diagnosis, clock_lead_ms};
 use crate::limits::DOCTOR_DISK_TIMEOUT;
 use crate::survey::survey;
-use crate::{HostCall, Ports};
 
 /// A node reports a disk that hangs before this is over.
 const ANSWER_WITHIN: Millis = Millis(DOCTOR_DISK_TIMEOUT.0 + 8_000);
-
-/// Asks a node for the time of day.
-#[derive(Encode, Decode)]
-pub struct GetTime;
-
-impl HostCall for GetTime {
-    const SERVICE: &'static str = "doctor.time";
-    const IS_QUESTION: bool = true;
-    type Answer = Wall;
-}
-
-/// Asks a node to check its host and its connections.
-#[derive(Encode, Decode)]
-pub struct Examine;
-
-impl HostCall for Examine {
-    const SERVICE: &'static str = "doctor.examine";
-    const IS_QUESTION: bool = true;
-    type Answer = Examination;
-}
-
-#[derive(Default, Encode, Decode)]
-pub struct Examination {
-    /// About its own host.
-    #[n(0)]
-    pub findings: Vec<Finding>,
-    /// One for each other member.
-    #[n(1)]
-    pub links: Vec<Link>,
-}
-
-/// How one node reaches another.
-#[derive(Encode, Decode)]
-pub struct Link {
-    #[n(0)]
-    pub to: NodeId,
-    /// The round trip in microseconds, or why there is no connection.
-    #[n(1)]
-    pub round_trip_us: Result<u64, String>,
-    /// Why the address that the other gives to Kafka clients does not accept a connection.
-    #[n(2)]
-    pub kafka_error: Option<String>,
-    /// Why the TCP port that the other offers for replication does not accept a connection.
-    #[n(3)]
-    pub tcp_error: Option<String>,
-}
 
 struct Examined {
     /// How far its clock is ahead of this node's.

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use coordinator::share::{SETTINGS, SettingError, ShareSettings};
 use metadata::{Command, Metadata};
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Role, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::common::{command, latest, not_valid};
-use crate::{Ports, rights};
+use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -1,11 +1,12 @@
 //! The settings of share groups in a manifest. An entry has all that differ from the defaults.
 
 use metadata::Metadata;
+use ports::Ports;
 use rpc::{Call, OpError, Role, require};
 use serde_json::{Value, json};
 
-use crate::Ports;
-use crate::manifest::{Change, Kind, Planner, typed};
+use crate::declaration::change::Change;
+use crate::declaration::{Kind, Planner, typed};
 
 pub(crate) const KIND: Kind = Kind { list: "groups", noun: "group", schema, present, absent, export };
 

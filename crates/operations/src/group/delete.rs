@@ -1,10 +1,10 @@
 //! `group.delete`: deletes a consumer group.
 
 use coordinator::GroupsRequest;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, READ_ERRORS, Scope, human};
 
 use super::{ByName, GROUP_ERRORS};
-use crate::Ports;
 use crate::common::{Named, latest};
 
 pub(crate) fn operation() -> Operation<Ports> {
@@ -26,6 +26,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: ByName) -> Result<Named, OpError> {
     let metadata = latest(&call).await?;
-    super::ask(&call, &metadata, &input.name, GroupsRequest::Delete { group: input.name.clone() }).await?;
+    crate::coordinators::ask(&call, &metadata, &input.name, GroupsRequest::Delete { group: input.name.clone() })
+        .await?;
     Ok(Named { name: input.name })
 }

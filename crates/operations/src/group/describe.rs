@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coordinator::{GroupsReply, GroupsRequest, TopicOffsets};
 use metadata::CoordinatorKind;
+use ports::{Ports, node_name, unexpected};
 use rpc::{Call, Example, Method, OpError, Operation, READ_ERRORS, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::membership::{Member, Membership};
 use super::{ByName, GROUP_ERRORS};
-use crate::Ports;
-use crate::common::{ask_every_node, latest, node_name, unexpected};
+use crate::common::{ask_every_node, latest};
 use crate::rights;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -79,7 +79,7 @@ async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
     let group = input.name.clone();
     let mut membership = Membership::of(&call, &metadata, &group).await?;
     let offsets = GroupsRequest::Offsets { group: group.clone(), topics: None };
-    let GroupsReply::Offsets(mut offsets) = super::ask(&call, &metadata, &group, offsets).await? else {
+    let GroupsReply::Offsets(mut offsets) = crate::coordinators::ask(&call, &metadata, &group, offsets).await? else {
         return Err(unexpected());
     };
     offsets.retain(|topic, _| rights::sees_topic(&call, topic));
@@ -87,7 +87,7 @@ async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
         member.assigned.retain(|(topic, _)| rights::sees_topic(&call, topic));
     }
     let asked = ask_every_node(&call, &metadata).await;
-    let leaders = crate::topic::leaders(&asked);
+    let leaders = crate::common::leaders(&asked);
     let end = |topic: &str, partition| crate::topic::high_watermark(&metadata, &leaders, topic, partition);
     let mut partitions = partitions(&membership.members, &offsets, end);
     for view in partitions.iter_mut().filter(|_| membership.kind == coordinator::GroupKind::Share) {

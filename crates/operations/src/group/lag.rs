@@ -2,12 +2,13 @@
 
 use coordinator::{GroupsReply, GroupsRequest};
 use futures::future::join_all;
+use ports::Ports;
 use rpc::{Call, Column, Example, Guard, Method, OpError, Operation, READ_ERRORS, Role, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::common::ask_every_node;
-use crate::{Ports, rights};
+use crate::rights;
 
 const GROUPS_AT_ONCE: usize = 64;
 
@@ -64,13 +65,15 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     }
     let metadata = call.context.core.metadata();
     let asked = ask_every_node(&call, &metadata).await;
-    let leaders = crate::topic::leaders(&asked);
+    let leaders = crate::common::leaders(&asked);
     let (listed, mut unreachable) = super::list_all(&call, &metadata).await;
     let mut groups = Vec::new();
     for some in listed.chunks(GROUPS_AT_ONCE) {
         let request = |group: &str| GroupsRequest::Offsets { group: group.to_owned(), topics: None };
-        let asked: Vec<_> =
-            some.iter().map(|one| super::ask(&call, &metadata, &one.group, request(&one.group))).collect();
+        let asked: Vec<_> = some
+            .iter()
+            .map(|one| crate::coordinators::ask(&call, &metadata, &one.group, request(&one.group)))
+            .collect();
         for (reply, one) in join_all(asked).await.into_iter().zip(some) {
             let reply = reply.map_err(|error| unreachable.push(error.message));
             let Ok(GroupsReply::Offsets(mut offsets)) = reply else { continue };

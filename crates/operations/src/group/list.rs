@@ -1,13 +1,13 @@
 //! `group.list`: lists consumer groups.
 
 use metadata::CoordinatorKind;
+use ports::{Ports, node_name};
 use rpc::{Call, Example, Guard, Method, NoInput, OpError, Operation, Role, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::replicas::{NodeGroups, of_nodes};
-use crate::Ports;
-use crate::common::{ask_every_node, node_name};
+use crate::common::ask_every_node;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
@@ -45,7 +45,7 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
     let metadata = call.context.core.metadata();
     let asked = ask_every_node(&call, &metadata).await;
     let (listed, mut unreachable) = super::list_all(&call, &metadata).await;
-    let leaders = crate::topic::leaders(&asked);
+    let leaders = crate::common::leaders(&asked);
     let coordinator = |name: &str| {
         let group = metadata.coordinator(CoordinatorKind::ConsumerGroups, name)?;
         leaders.get(&group).map(|(node, _)| node_name(&metadata, *node))

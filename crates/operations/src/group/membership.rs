@@ -8,10 +8,8 @@ use coordinator::{
     ConsumerDescribed, Described, GroupKind, GroupState, GroupsReply, GroupsRequest, assigned_partitions,
 };
 use metadata::Metadata;
+use ports::{Ports, unexpected};
 use rpc::{Call, OpError};
-
-use crate::Ports;
-use crate::common::unexpected;
 
 pub(super) struct Membership {
     pub kind: GroupKind,
@@ -40,7 +38,7 @@ impl Membership {
         let classic = GroupsRequest::Describe { group: name.to_owned() };
         // The third request finds a group that became a classic one between the first two.
         for request in [classic.clone(), GroupsRequest::ConsumerDescribe { group: name.to_owned() }, classic] {
-            match super::ask(call, metadata, name, request).await {
+            match crate::coordinators::ask(call, metadata, name, request).await {
                 Ok(GroupsReply::Described(Some(group))) => return Ok(Membership::of_classic(*group)),
                 Ok(GroupsReply::ConsumerDescribed(group)) => return Ok(Membership::of_consumer(metadata, group)),
                 Ok(GroupsReply::Described(None)) => {}
@@ -49,8 +47,8 @@ impl Membership {
                 Err(error) => return Err(error),
             }
         }
-        let group = super::share_group(call, metadata, name).await?;
-        group.map(|group| Membership::of_share(metadata, group)).ok_or_else(|| super::missing(name))
+        let group = crate::coordinators::share_group(call, metadata, name).await?;
+        group.map(|group| Membership::of_share(metadata, group)).ok_or_else(|| crate::coordinators::missing(name))
     }
 
     fn of_share(metadata: &Metadata, group: ShareGroup) -> Membership {

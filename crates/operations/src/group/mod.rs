@@ -1,17 +1,16 @@
 //! Consumer groups: who reads topics together, and how far they are.
 
 use base::ErrorCode;
-use coordinator::share::{ShareCall, ShareGroup, ShareReply};
-use coordinator::{GroupError, GroupsReply, GroupsRequest, Listed};
+use coordinator::{GroupsReply, GroupsRequest, Listed};
 use engine::{Reply, Request, Target};
 use futures::future::join_all;
 use metadata::{CoordinatorKind, Metadata};
-use rpc::{Call, OpError, human};
+use ports::{Ports, unexpected};
+use rpc::{Call, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::Ports;
-use crate::common::{ask_core, failure, unexpected};
+use crate::common::ask_core;
 
 pub(crate) mod configure;
 pub(crate) mod declared;
@@ -20,7 +19,6 @@ pub(crate) mod describe;
 pub(crate) mod lag;
 pub(crate) mod list;
 mod membership;
-pub(crate) mod offsets;
 pub(crate) mod replicas;
 pub(crate) mod reset;
 
@@ -39,34 +37,6 @@ struct ByName {
     /// The group's name.
     #[schemars(length(min = 1, max = 249))]
     name: String,
-}
-
-/// Asks the coordinator of a group.
-async fn ask(
-    call: &Call<Ports>,
-    metadata: &Metadata,
-    name: &str,
-    request: GroupsRequest,
-) -> Result<GroupsReply, OpError> {
-    let Some(group) = metadata.coordinator(CoordinatorKind::ConsumerGroups, name) else { return Err(missing(name)) };
-    let asked = ask_core(call, Target::Leader(group), call.deadline, Request::Groups { group, request });
-    match asked.await.map_err(failure)? {
-        Reply::Groups(GroupsReply::Refused(refused)) => Err(refusal(name, &refused)),
-        Reply::Groups(reply) => Ok(reply),
-        _ => Err(unexpected()),
-    }
-}
-
-/// The share group of that name, if there is one.
-async fn share_group(call: &Call<Ports>, metadata: &Metadata, name: &str) -> Result<Option<ShareGroup>, OpError> {
-    if metadata.cluster_version < base::ClusterVersion::V4 {
-        return Ok(None);
-    }
-    match ask(call, metadata, name, ShareCall::Describe.to(name)).await {
-        Ok(GroupsReply::Share(ShareReply::Described(group))) => Ok(Some(group)),
-        Err(error) if error.code != ErrorCode::NotFound => Err(error),
-        _ => Ok(None),
-    }
 }
 
 /// The groups that the caller may see, by name, and why some coordinators did not answer.
@@ -90,28 +60,6 @@ async fn list_all(call: &Call<Ports>, metadata: &Metadata) -> (Vec<Listed>, Vec<
     listed.retain(|one| call.principal.sees(&one.group));
     listed.sort_by(|a, b| a.group.cmp(&b.group));
     (listed, unreachable)
-}
-
-fn missing(name: &str) -> OpError {
-    OpError::not_found(format!("there is no consumer group {name:?}")).hint("see all groups with `muster group list`")
-}
-
-fn refusal(name: &str, refused: &GroupError) -> OpError {
-    let in_use = || match compute::job::job_of_group(name) {
-        Some(job) => OpError::failed_precondition(format!("consumer group {name:?} is in use")).hint(format!(
-            "if it belongs to the job {job}, run `muster job pause {job}` first; otherwise stop its consumers"
-        )),
-        None => OpError::failed_precondition(format!("consumer group {name:?} has members"))
-            .hint("stop its consumers first: `muster group describe` shows where they run"),
-    };
-    match refused {
-        GroupError::GroupIdNotFound => missing(name),
-        // What is committed from outside is refused like a member that is none.
-        GroupError::NonEmptyGroup | GroupError::UnknownMemberId | GroupError::IllegalGeneration => in_use(),
-        GroupError::InvalidGroupId => OpError::field("name", format!("is refused: {refused}")),
-        GroupError::Busy => OpError::new(ErrorCode::Busy, refused.to_string()),
-        other => OpError::failed_precondition(format!("consumer group {name:?}: {other}")),
-    }
 }
 
 /// One line for each coordinator that did not answer, to be appended to a list of groups.

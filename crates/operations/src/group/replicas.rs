@@ -2,12 +2,12 @@
 
 use base::GroupId;
 use metadata::Metadata;
+use ports::{Ports, node_name};
 use rpc::{Call, Example, Method, NoInput, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
-use crate::common::{NodeAnswer, ask_every_node, node_name};
+use crate::common::{NodeAnswer, ask_every_node};
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {

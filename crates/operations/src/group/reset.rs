@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use futures::future::try_join_all;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, READ_ERRORS, Role, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::GROUP_ERRORS;
-use super::offsets::Progress;
-use crate::Ports;
 use crate::common::latest;
+use crate::coordinators::offsets::Progress;
 use crate::rights;
 use crate::topic::position::Position;
 

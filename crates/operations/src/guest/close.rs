@@ -1,11 +1,10 @@
 //! `command.close`: end a command and discard its output.
 
 use guest_protocol::Action;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
-
-use crate::Ports;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

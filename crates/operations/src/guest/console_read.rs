@@ -1,11 +1,10 @@
 //! `console.read`: wait for output on a serial console.
 
+use ports::Ports;
+use records::Encoding;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::Ports;
-use crate::kv::Encoding;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -42,8 +41,8 @@ pub(super) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let (node, vm) = super::locate(&call, &input.name).await?;
-    let read = super::ReadConsole { vm, offset: input.offset, wait_ms: super::wait_within(&call, input.wait_ms) };
-    let chunk = call.context.hosts.call(node, call.deadline, read).await.map_err(crate::common::failure)?;
+    let (node, vm) = crate::vm_lookup::locate(&call, &input.name).await?;
+    let read = ports::ReadConsole { vm, offset: input.offset, wait_ms: super::wait_within(&call, input.wait_ms) };
+    let chunk = call.context.hosts.call(node, call.deadline, read).await.map_err(ports::failure)?;
     Ok(Output { data: super::encode(&chunk.bytes, input.encoding), offset: chunk.end() })
 }

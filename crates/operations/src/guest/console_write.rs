@@ -1,12 +1,10 @@
 //! `console.write`: type on a serial console.
 
+use ports::{Ports, failure};
+use records::Encoding;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::Ports;
-use crate::common::failure;
-use crate::kv::Encoding;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -41,6 +39,6 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let keys = input.encoding.decode("data", input.data)?;
     let bytes = keys.len();
     let (node, vm) = super::enter(&call, &input.name).await?;
-    call.context.hosts.call(node, call.deadline, super::WriteConsole { vm, keys }).await.map_err(failure)?;
+    call.context.hosts.call(node, call.deadline, ports::WriteConsole { vm, keys }).await.map_err(failure)?;
     Ok(Output { bytes })
 }

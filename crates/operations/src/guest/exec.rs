@@ -4,12 +4,11 @@ use base::ErrorCode;
 use futures::future::{Either, select};
 use guest_protocol::limits::{COLLECTED_BYTES_MAX, WAIT_MS_MAX};
 use guest_protocol::{Action, Chunk};
+use ports::Ports;
+use records::Encoding;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::Ports;
-use crate::kv::Encoding;
 
 /// The error of a command that has run out of time quotes so much of the end of each stream.
 const QUOTED_BYTES_MAX: usize = 4 << 10;

@@ -1,12 +1,11 @@
 //! `command.input`: write to the input of a command.
 
 use guest_protocol::Chunk;
+use ports::Ports;
+use records::Encoding;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::Ports;
-use crate::kv::Encoding;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

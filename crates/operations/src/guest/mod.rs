@@ -4,31 +4,25 @@ mod close;
 pub(crate) mod console_read;
 mod console_write;
 mod exec;
-mod host_calls;
 pub(crate) mod input;
 pub(crate) mod output;
 mod resize;
 mod signal;
 mod start;
 
-use base::{ErrorCode, NodeId, VmId};
-use compute::{VmPhase, VmRecord};
+use base::{NodeId, VmId};
 use data_encoding::{BASE64, HEXLOWER};
 use guest_protocol::limits::{CHUNK_BYTES_MAX, WAIT_MS_MAX};
 use guest_protocol::{Action, Answer, Chunk, Process};
+use ports::{GuestCommand, Ports};
+use records::Encoding;
 use rpc::{Call, Limits, OpError, Operation, Permission, READ_ERRORS, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use host_calls::{GuestCommand, ReadConsole, WriteConsole};
+use crate::common::random;
+use crate::vm_lookup::{GUEST_ERRORS, locate};
 
-use crate::Ports;
-use crate::common::{latest, random};
-use crate::kv::Encoding;
-
-/// What a call to a guest may fail with, besides [`READ_ERRORS`].
-pub(crate) const ERRORS: &[ErrorCode] =
-    &[ErrorCode::FailedPrecondition, ErrorCode::OffsetOutOfRange, ErrorCode::UnsupportedVersion];
 /// How much of a call's time is kept for the way back.
 const ANSWER_RESERVE_MS: u64 = 500;
 
@@ -53,32 +47,7 @@ pub(crate) fn operations() -> impl Iterator<Item = Operation<Ports>> {
     ];
     all.into_iter().map(move |one| {
         let one = one.permission(Permission::Operate).names(&["name"]);
-        one.scope(Scope::Owner).errors(READ_ERRORS).errors(ERRORS).limits(limits)
-    })
-}
-
-/// Where a VM's guest runs. The leader is only asked before a refusal, so commands go on without one.
-pub(crate) async fn locate(call: &Call<Ports>, name: &str) -> Result<(NodeId, VmId), OpError> {
-    let place = |vm: &VmRecord| {
-        let has_guest = matches!(vm.phase, VmPhase::Booting | VmPhase::Running | VmPhase::Stopping);
-        vm.assignment.filter(|_| has_guest).map(|assignment| (assignment.node, vm.id))
-    };
-    if let Some(found) = call.context.core.metadata().vm(name).and_then(place) {
-        return Ok(found);
-    }
-    let metadata = latest(call).await?;
-    let vm = crate::vm::find(&metadata, name)?;
-    let is_coming = vm.phase == VmPhase::Starting || (vm.phase == VmPhase::Pending && vm.reason.is_empty());
-    let code = if is_coming { ErrorCode::Busy } else { ErrorCode::FailedPrecondition };
-    place(vm).ok_or_else(|| {
-        let reason = if vm.reason.is_empty() { String::new() } else { format!(" ({})", vm.reason) };
-        let error = OpError::new(code, format!("VM {name} is not running: it is {}{reason}", vm.phase.as_str()));
-        // The VM of `muster run` is deleted before anybody can inspect it.
-        if vm.spec.options.as_ref().is_some_and(|options| options.program.attached) {
-            error.hint("its volumes may lack what the guest had not synced")
-        } else {
-            error.hint(format!("`muster vm inspect {name}` shows why"))
-        }
+        one.scope(Scope::Owner).errors(READ_ERRORS).errors(GUEST_ERRORS).limits(limits)
     })
 }
 
@@ -87,12 +56,12 @@ async fn enter(call: &Call<Ports>, name: &str) -> Result<(NodeId, VmId), OpError
     let (node, id) = locate(call, name).await?;
 
     let metadata = call.context.core.metadata();
-    let vm = metadata.vms.get(&id).ok_or_else(|| crate::vm::missing(&metadata, name))?;
-    crate::vm::roles::require_all(call, &vm.spec)?;
+    let vm = metadata.vms.get(&id).ok_or_else(|| crate::vm_lookup::missing(&metadata, name))?;
+    crate::rights::require_vm_roles(call, &vm.spec)?;
     if let Some(job) = vm.spec.attempt().and_then(|of| metadata.jobs.get(&of.job))
         && let Some(each) = &job.spec.each
     {
-        crate::job::authorize_topics(call, &job.name, each)?;
+        crate::rights::authorize_topics(call, &job.name, each)?;
     }
     Ok((node, id))
 }

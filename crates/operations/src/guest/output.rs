@@ -1,11 +1,10 @@
 //! `command.output`: wait for the output of a command.
 
+use ports::Ports;
+use records::Encoding;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::Ports;
-use crate::kv::Encoding;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

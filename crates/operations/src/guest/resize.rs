@@ -1,11 +1,10 @@
 //! `command.resize`: resize the terminal of a command.
 
 use guest_protocol::{Action, TerminalSize};
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
-
-use crate::Ports;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

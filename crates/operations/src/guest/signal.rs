@@ -1,11 +1,10 @@
 //! `command.signal`: send a signal to a command.
 
 use guest_protocol::{Action, signal_number};
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
-
-use crate::Ports;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -1,11 +1,10 @@
 //! `command.start`: start a command in a virtual machine.
 
 use guest_protocol::{Action, TerminalSize};
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
-
-use crate::Ports;
 
 #[derive(Deserialize, JsonSchema)]
 struct Input {

@@ -2,12 +2,13 @@
 
 use base::ErrorCode;
 use metadata::{Command, ImageChange};
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
+use ports::Ports;
+use rpc::human::{self, count};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
-use crate::common::{command, count, latest};
+use crate::common::{command, latest};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -1,11 +1,11 @@
 //! `image.import`: makes an image of an upload.
 
+use ports::{ImageImport, ImageOrigin, Ports};
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Typed, WRITE_ERRORS};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::progress::{Step, check_name, follow, text};
-use crate::{ImageImport, ImageOrigin, Ports};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -1,23 +1,21 @@
 //! `image.inspect`: one image, with the defaults that it gives to VMs.
 
 use compute::ImageConfig;
+use ports::Ports;
 use rpc::{Call, Cell, Column, Example, Human, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::ImageView;
-use crate::Ports;
-use crate::common::read;
+use crate::listing::ReadInput;
 
 #[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
 struct Input {
     /// The image.
     #[schemars(length(min = 1, max = 255))]
     name: String,
-    /// Answer from this node's copy of the state, without asking the leader.
-    #[serde(default)]
-    stale: bool,
+    #[serde(flatten)]
+    state: ReadInput,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -64,11 +62,11 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let metadata = read(&call, input.stale).await?;
+    let metadata = input.state.read(&call).await?;
     let record = super::find(&metadata, &input.name)?;
     let ImageConfig { entrypoint, command, env, user, workdir, stop_signal, health, template: _ } =
         record.image.config.clone();
-    let health_check = health.as_deref().map(crate::vm::settings_view::health_check);
+    let health_check = health.as_deref().map(crate::image::health_check);
     let (image, vms) =
         (super::view(&call, &metadata, &input.name, record), super::users(&call, &metadata, &record.image));
     Ok(Output { image, vms, entrypoint, command, env, user, workdir, stop_signal, health_check })

@@ -1,20 +1,12 @@
 //! `image.list`: all imported images.
 
+use ports::Ports;
 use rpc::{Call, Cell, Column, Example, Guard, Method, OpError, Operation};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::ImageView;
-use crate::Ports;
-use crate::common::read;
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-struct Input {
-    /// Answer from this node's copy of the state, without asking the leader.
-    #[serde(default)]
-    stale: bool,
-}
+use crate::listing::ReadInput;
 
 #[derive(Serialize, JsonSchema)]
 struct Output {
@@ -54,10 +46,10 @@ pub(crate) fn operation() -> Operation<Ports> {
         )
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let metadata = read(&call, input.stale).await?;
+async fn run(call: Call<Ports>, input: ReadInput) -> Result<Output, OpError> {
+    let metadata = input.read(&call).await?;
     let nodes = metadata.nodes.keys().copied().filter(|_| !metadata.images.is_empty()).collect();
-    let files = crate::usage::ask(&call, &metadata, nodes, crate::GetFiles { with_journal: false }).await;
+    let files = crate::usage::ask(&call, &metadata, nodes, ports::GetFiles { with_journal: false }).await;
     let visible = metadata.images.iter().filter(|(name, _)| call.principal.sees(name));
     let images = visible.map(|(name, record)| ListedImage {
         image: super::view(&call, &metadata, name, record),

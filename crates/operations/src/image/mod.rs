@@ -4,21 +4,21 @@ pub(crate) mod delete;
 pub(crate) mod import;
 pub(crate) mod inspect;
 pub(crate) mod list;
-pub(crate) mod port;
 pub(crate) mod progress;
 pub(crate) mod pull;
 pub(crate) mod upload;
 
-use compute::{ImageKind, ImageRef};
+use compute::{HealthCheck, ImageKind, ImageRef};
 use metadata::{IMAGE_BUILT_IN, ImageRecord, Metadata};
-use rpc::{Call, OpError, Role, human};
+use ports::{Ports, node_name};
+use rpc::human::{self, duration};
+use rpc::{Call, OpError, Role};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
-use crate::common::{age_ms, node_name};
+use crate::common::age_ms;
 
-pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
+pub(crate) fn operations() -> Vec<rpc::Operation<ports::Ports>> {
     vec![
         delete::operation(),
         import::operation(),
@@ -138,4 +138,9 @@ fn upload_id(call: &Call<Ports>, id: &str) -> String {
         true => id.to_owned(),
         false => format!("{id} of {:?}", call.principal.name),
     }
+}
+
+pub(crate) fn health_check(check: &HealthCheck) -> String {
+    let [interval, timeout, start] = [check.interval_ms, check.timeout_ms, check.start_period_ms].map(duration);
+    format!("{} (every {interval}, timeout {timeout}, {} retries, start period {start})", check.command, check.retries)
 }

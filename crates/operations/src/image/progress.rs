@@ -2,13 +2,13 @@
 
 use base::{ClusterVersion, ErrorCode};
 use futures::StreamExt;
+use ports::{ImageImport, ImportStep, Ports};
 use rpc::{Call, OpError, Typed, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::ImageView;
 use crate::common::latest;
-use crate::{ImageImport, ImportStep, Ports};
 
 /// The state of an import.
 #[derive(Default, Serialize, Deserialize, JsonSchema)]

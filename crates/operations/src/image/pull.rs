@@ -1,11 +1,11 @@
 //! `image.pull`: imports an image from a registry.
 
+use ports::{ImageImport, ImageOrigin, Ports};
 use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, Typed, WRITE_ERRORS};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::progress::{Step, check_name, follow, text};
-use crate::{ImageImport, ImageOrigin, Ports};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

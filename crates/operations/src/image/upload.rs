@@ -1,10 +1,9 @@
 //! `image.upload`: sends a part of a file that is to be imported.
 
+use ports::Ports;
 use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, WRITE_ERRORS};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::Ports;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -40,7 +39,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let data = crate::kv::Encoding::Base64.decode("data", input.data)?;
+    let data = records::Encoding::Base64.decode("data", input.data)?;
     if input.offset == 0 {
         super::progress::check_version(&call).await?;
     }

@@ -1,12 +1,13 @@
 //! `job.cancel`: ends runs early.
 
 use metadata::{Command, JobChange, RunSelection};
+use ports::Ports;
+use rpc::human::count;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
-use crate::common::{command, count, latest};
+use crate::common::{command, latest};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -1,13 +1,13 @@
 //! `job.create`: defines a job.
 
 use metadata::{JobChange, Metadata};
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::JobView;
 use super::settings::{JobSettings, REFUSED_FLAGS};
-use crate::Ports;
 use crate::common::latest;
 use crate::vm::settings::with_setting_flags;
 use crate::warned::Warned;

@@ -2,12 +2,13 @@
 
 use compute::job::{JobRecord, JobSpec, Missed};
 use metadata::{Command, Metadata};
+use ports::Ports;
 use rpc::{Call, OpError, Role, require};
 use serde_json::{Value, json};
 
 use super::settings::{JobSettings, defaults};
-use crate::Ports;
-use crate::manifest::{Change, Kind, Planner, concise, exact_time, items, typed};
+use crate::declaration::change::Change;
+use crate::declaration::{Kind, Planner, concise, exact_time, items, typed};
 use crate::vm::declared::{complete, drop_hidden, pull_if_missing};
 use crate::vm::entry::{self, SENSITIVE, comparable};
 

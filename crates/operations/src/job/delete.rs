@@ -1,10 +1,10 @@
 //! `job.delete`: removes a job.
 
 use metadata::{Command, JobChange};
+use ports::Ports;
 use rpc::{Call, Example, FollowUp, Idempotency, Method, OpError, Operation, Permission};
 
 use super::JobName;
-use crate::Ports;
 use crate::common::{Named, command};
 
 pub(super) fn operation() -> Operation<Ports> {

@@ -1,12 +1,12 @@
 //! `job.inspect`: the settings of a job, and the attempts of one run.
 
+use ports::Ports;
 use rpc::{Call, Column, Example, Method, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::view::{AttemptView, JobView, RunView, Viewer};
-use crate::Ports;
 use crate::common::latest;
 
 #[derive(Deserialize, JsonSchema)]

@@ -1,25 +1,12 @@
 //! `job.list`: all jobs.
 
+use ports::Ports;
 use rpc::{Call, Column, Example, Guard, Method, OpError, Operation};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::{JobView, Viewer};
-use crate::Ports;
-use crate::common::{keys_after, page, read};
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-struct Input {
-    /// Only jobs whose names come after this one: the `next` of the answer before.
-    after: Option<String>,
-    /// How many to return at most.
-    #[schemars(range(min = 1))]
-    limit: Option<u32>,
-    /// Answer from this node's copy of the state, without asking the leader.
-    #[serde(default)]
-    stale: bool,
-}
+use crate::listing::ListInput;
 
 #[derive(Serialize, JsonSchema)]
 struct Output {
@@ -52,15 +39,13 @@ pub(super) fn operation() -> Operation<Ports> {
         .table("/jobs", COLUMNS, "no jobs; create one with `muster job create NAME -- COMMAND`")
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let metadata = read(&call, input.stale).await?;
+async fn run(call: Call<Ports>, input: ListInput) -> Result<Output, OpError> {
+    let metadata = input.read(&call).await?;
     let viewer = Viewer::new(&call, &metadata).await;
-    let visible = metadata.jobs.range(keys_after(input.after)).filter(|(name, _)| call.principal.sees(name));
-    let (jobs, next) = page(
-        visible.map(|(_, job)| viewer.job(job)),
-        input.limit,
-        |job| 1_536 + job.reason.len(),
-        |last| last.name.clone(),
+    let (jobs, next) = input.page(
+        metadata.jobs.range(input.range()),
+        |name| call.principal.sees(name),
+        |_, job| Some(viewer.job(job)),
     );
     Ok(Output { jobs, next })
 }

@@ -8,15 +8,16 @@ use engine::ReadPartition;
 use futures::StreamExt;
 use futures::stream::try_unfold;
 use metadata::console_topic;
+use ports::{ConsoleLine, Ports, unexpected};
+use records::read_partition;
 use rpc::{Call, Example, Limits, Method, OpError, Operation, READ_ERRORS, Scope, Typed};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stream::Record;
 use stream::record::decode_batch;
 
-use crate::common::{latest, unexpected};
-use crate::topic::position::{ends, read_partition};
-use crate::{ConsoleLine, Ports};
+use crate::common::latest;
+use crate::topic::position::ends;
 
 const READ_BYTES: u32 = 1 << 20;
 const WAIT_MS: u32 = 250;

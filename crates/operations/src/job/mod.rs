@@ -8,7 +8,6 @@ mod inspect;
 mod list;
 mod logs;
 mod pause;
-pub(crate) mod problem;
 mod run;
 mod runs;
 mod settings;
@@ -20,13 +19,12 @@ pub(crate) mod wait;
 
 use compute::job::{Ending, JobRecord, Run};
 use metadata::{Command, JobChange, Metadata};
+use ports::Ports;
 use rpc::{Call, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-pub(crate) use self::settings::authorize_topics;
 use self::view::{JobView, Viewer};
-use crate::Ports;
 use crate::common::command;
 
 pub(crate) fn operations() -> Vec<Operation<Ports>> {

@@ -1,10 +1,10 @@
 //! `job.pause` and `job.resume`: whether ticks and records start runs.
 
 use metadata::JobChange;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 
 use super::{JobName, JobView};
-use crate::Ports;
 
 pub(super) fn pause() -> Operation<Ports> {
     let route = (Method::Post, "/v1/jobs/{name}/pause");
@@ -28,7 +28,7 @@ pub(super) fn resume() -> Operation<Ports> {
 
 async fn run<const PAUSED: bool>(call: Call<Ports>, JobName { name }: JobName) -> Result<JobView, OpError> {
     if !PAUSED && let Some(each) = &super::find(&*crate::common::latest(&call).await?, &name)?.spec.each {
-        super::settings::authorize_topics(&call, &name, each)?;
+        crate::rights::authorize_topics(&call, &name, each)?;
     }
     super::change(&call, &name, JobChange::Pause(PAUSED)).await
 }

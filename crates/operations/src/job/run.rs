@@ -2,13 +2,13 @@
 
 use compute::job::Trigger;
 use metadata::{Command, CommandResult, JobChange, RunRequest};
+use ports::{Ports, unexpected};
 use rpc::{Call, Example, FollowUp, Idempotency, Limits, Local, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::view::{RunView, Viewer};
-use crate::Ports;
-use crate::common::{command, latest, unexpected};
+use crate::common::{command, latest};
 use crate::limits::RUN_ENV_BYTES_MAX;
 
 #[derive(Deserialize, JsonSchema)]
@@ -59,7 +59,7 @@ async fn run(call: Call<Ports>, Input { name, env, count, parallel }: Input) -> 
     let job = super::find(&metadata, &name)?;
     // Variables can make a program do anything.
     if !env.is_empty() {
-        crate::vm::roles::require_all(&call, &job.spec.vm)?;
+        crate::rights::require_vm_roles(&call, &job.spec.vm)?;
     }
     let change = JobChange::Run(RunRequest { trigger: Trigger::Manual, env, count, parallel });
     let (result, metadata) = command(&call, Command::ChangeJob { name: name.clone(), change }).await?;

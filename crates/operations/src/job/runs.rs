@@ -1,27 +1,22 @@
 //! `job.runs`: the open runs of a job, and those that ended last.
 
+use std::collections::BTreeMap;
+
+use ports::Ports;
 use rpc::{Call, Column, Example, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::view::{RunView, Viewer};
-use crate::Ports;
-use crate::common::{page, read};
+use crate::listing::ListInput;
 
 #[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
 struct Input {
     /// The job's name.
     #[schemars(length(min = 1, max = 50))]
     name: String,
-    /// Only runs with higher numbers: the `next` of the answer before.
-    after: Option<u64>,
-    /// How many to return at most.
-    #[schemars(range(min = 1))]
-    limit: Option<u32>,
-    /// Answer from this node's copy of the state, without asking the leader.
-    #[serde(default)]
-    stale: bool,
+    #[serde(flatten)]
+    list: ListInput<u64>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -55,17 +50,10 @@ pub(super) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let metadata = read(&call, input.stale).await?;
+    let metadata = input.list.read(&call).await?;
     let job = super::find(&metadata, &input.name)?;
     let viewer = Viewer::new(&call, &metadata).await;
-    let mut all: Vec<_> =
-        job.ended.values().chain(job.open.values()).filter(|run| Some(run.number) > input.after).collect();
-    all.sort_by_key(|run| run.number);
-    let (runs, next) = page(
-        all.into_iter().map(|run| viewer.run(job, run)),
-        input.limit,
-        |run| 512 + run.reason.len(),
-        |last| last.run,
-    );
+    let all: BTreeMap<_, _> = job.ended.values().chain(job.open.values()).map(|run| (run.number, run)).collect();
+    let (runs, next) = input.list.page(all.range(input.list.range()), |_| true, |_, run| Some(viewer.run(job, run)));
     Ok(Output { runs, next })
 }

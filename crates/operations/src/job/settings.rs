@@ -2,15 +2,15 @@
 
 use compute::Restart;
 use compute::job::{Each, JobSpec, Missed, Overlap, Schedule, ScheduleError};
-
 use metadata::Metadata;
+use ports::Ports;
 use rpc::{Call, OpError, Role};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::common::not_valid;
+use crate::rights::authorize_topics;
 use crate::vm::settings::{Settings, default_options, must_be, names_a_program, set};
-use crate::{Ports, rights};
 
 const TIMEOUT_MS_MAX: u64 = 30 * 86_400_000;
 /// The defaults with `each`.
@@ -102,8 +102,8 @@ impl JobSettings {
         set(&mut spec.after, self.after);
         set(&mut spec.overlap, choice("overlap", self.overlap.as_deref())?.map(Some));
         check(&spec)?;
-        crate::vm::roles::require_all(call, &spec.vm)?;
-        crate::app::claims::authorize_entrance_ports(call, metadata.jobs.get(name).map(|job| &job.spec.vm), &spec.vm)?;
+        crate::rights::require_vm_roles(call, &spec.vm)?;
+        crate::rights::authorize_entrance_ports(call, metadata.jobs.get(name).map(|job| &job.spec.vm), &spec.vm)?;
         spec.each.iter().try_for_each(|each| check_topics(call, metadata, name, each))?;
         Ok(spec)
     }
@@ -231,15 +231,6 @@ fn check(spec: &JobSpec) -> Result<(), OpError> {
         refuse_any("must be `:ro` with `each`", [("volume", spec.vm.writable_volume().is_some())])?;
     }
     Ok(())
-}
-
-/// The job reads and writes for the caller, who therefore needs the rights to its topics at every change.
-pub(crate) fn authorize_topics(call: &Call<Ports>, name: &str, each: &Each) -> Result<(), OpError> {
-    rights::topic(call, Role::Viewer, &each.topic)?;
-    each.output
-        .iter()
-        .chain([&each.dead_letter_topic(name)])
-        .try_for_each(|topic| rights::topic(call, Role::Operator, topic))
 }
 
 fn check_topics(call: &Call<Ports>, metadata: &Metadata, name: &str, each: &Each) -> Result<(), OpError> {

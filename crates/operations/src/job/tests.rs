@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use compute::VmReportEvent;
+use ports::Core;
 use serde_json::{Value, json};
 
-use crate::Core;
 use crate::testing::World;
 
 fn one_host() -> Arc<World> {
@@ -193,7 +193,7 @@ fn a_run_that_holds_up_its_schedule_is_a_problem() {
     tick(&world, "dump", 1);
     let metadata = world.metadata();
     let job = &metadata.jobs["dump"];
-    let problem_after = |ms| super::problem::find(&metadata, job, job.open[&1].created.plus(base::Millis(ms)));
+    let problem_after = |ms| alerts::job_problem(&metadata, job, job.open[&1].created.plus(base::Millis(ms)));
     assert_eq!(problem_after(1_000), None);
     assert!(problem_after(3_600_000).is_some_and(|it| it.contains("holds up its schedule") && it.contains("MiB")));
 }

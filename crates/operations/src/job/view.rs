@@ -3,13 +3,13 @@
 use base::Wall;
 use compute::job::{Attempt, JobRecord, Outcome, Run, Trigger, consumer_group};
 use metadata::{Admission, Metadata, console_topic};
+use ports::{Ports, node_name};
 use rpc::Call;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
-use crate::common::{node_name, time_text};
-use crate::vm::SilentNodes;
+use crate::common::time_text;
+use crate::silent_nodes::SilentNodes;
 
 /// A job.
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -116,7 +116,7 @@ impl<'a> Viewer<'a> {
 
     pub fn job(&self, job: &JobRecord) -> JobView {
         let running = job.started_runs().count();
-        let problem = super::problem::find(self.metadata, job, self.now);
+        let problem = alerts::job_problem(self.metadata, job, self.now);
         let states = [
             (job.deleting, "deleting"),
             (job.paused, "paused"),

@@ -7,12 +7,12 @@ use futures::StreamExt;
 use futures::future::select;
 use futures::stream::try_unfold;
 use metadata::Metadata;
+use ports::Ports;
 use rpc::{Call, Example, Limits, Method, OpError, Operation, READ_ERRORS, Scope, Typed, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::view::{AttemptView, RunView, Viewer};
-use crate::Ports;
 use crate::common::latest;
 
 /// A node that falls silent changes nothing in the tables.

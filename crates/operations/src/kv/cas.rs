@@ -2,12 +2,13 @@
 
 use base::ErrorCode;
 use metadata::KeyExpect;
+use ports::Ports;
+use records::Encoding;
 use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{Encoding, LIMITS, Put, bytes_of, check_key, life, put, put_text};
-use crate::Ports;
+use super::{LIMITS, Put, bytes_of, check_key, life, put, put_text};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

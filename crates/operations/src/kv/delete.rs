@@ -1,13 +1,14 @@
 //! `kv.delete`: deletes a key, or all keys with a prefix.
 
 use metadata::{Command, CommandResult, KeyExpect};
+use ports::{Ports, unexpected};
+use rpc::human::count;
 use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{LIMITS, check_key};
-use crate::Ports;
-use crate::common::{command_result, count, unexpected};
+use crate::common::command_result;
 use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]

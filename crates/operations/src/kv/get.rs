@@ -1,23 +1,21 @@
 //! `kv.get`: reads a key.
 
+use ports::Ports;
 use rpc::{Call, Example, Guard, Method, OpError, Operation, Role};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{KeyView, LIMITS, bytes_in, check_key, missing, value_text, view};
-use crate::Ports;
-use crate::common::read;
+use crate::listing::ReadInput;
 use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
 struct Input {
     /// The key.
     #[schemars(length(min = 1, max = 1024))]
     key: String,
-    /// Answer from this node's own copy, which may be behind, without asking the leader.
-    #[serde(default)]
-    stale: bool,
+    #[serde(flatten)]
+    state: ReadInput,
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
@@ -43,7 +41,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, input: Input) -> Result<KeyView, OpError> {
     rights::key(&call, Role::Viewer, &input.key)?;
     check_key(&input.key)?;
-    let metadata = read(&call, input.stale).await?;
+    let metadata = input.state.read(&call).await?;
     let record = metadata.kv.key(&input.key).ok_or_else(|| missing(&input.key))?;
     Ok(view(&input.key, record, true))
 }

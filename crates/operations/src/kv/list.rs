@@ -1,17 +1,16 @@
 //! `kv.list`: keys in order.
 
+use ports::Ports;
 use rpc::{Call, Cell, Column, Example, Guard, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{KeyView, LIMITS, view};
-use crate::Ports;
-use crate::common::{page, read};
 use crate::limits::KV_LIST_MAX;
+use crate::listing::{ListInput, ReadInput};
 use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
 struct Input {
     /// Only keys that begin with this text.
     #[serde(default)]
@@ -25,9 +24,8 @@ struct Input {
     /// Leave out the values.
     #[serde(default)]
     keys_only: bool,
-    /// Answer from this node's own copy, which may be behind, without asking the leader.
-    #[serde(default)]
-    stale: bool,
+    #[serde(flatten)]
+    state: ReadInput,
 }
 
 fn limit() -> u32 {
@@ -74,10 +72,12 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let metadata = read(&call, input.stale).await?;
-    let range =
-        metadata.kv.range(&input.prefix, input.after.as_deref()).filter(|(key, _)| rights::sees_key(&call, key));
-    let keys = range.map(|(key, record)| view(key, record, !input.keys_only));
-    let (keys, next) = page(keys, Some(input.limit), KeyView::size, |last| last.key.clone());
+    let metadata = input.state.read(&call).await?;
+    let list = ListInput { after: input.after, limit: Some(input.limit), state: input.state };
+    let (keys, next) = list.page(
+        metadata.kv.range(&input.prefix, list.after.as_deref()),
+        |key| rights::sees_key(&call, key),
+        |key, record| Some(view(key, record, !input.keys_only)),
+    );
     Ok(Output { keys, more: next.is_some(), next, revision: metadata.revision() })
 }

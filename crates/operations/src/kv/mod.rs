@@ -12,15 +12,16 @@ use base::{ErrorCode, LeaseId};
 use bytes::Bytes;
 use data_encoding::BASE64;
 use metadata::{Command, CommandResult, KeyExpect, KeyLife, KeyRecord};
+use ports::{Ports, unexpected};
+use records::{Encoding, plain_text};
 use rpc::{Call, Limits, OpError, Role, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
-use crate::common::{command_result, unexpected};
+use crate::common::command_result;
 use crate::rights;
 
-pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
+pub(crate) fn operations() -> Vec<rpc::Operation<ports::Ports>> {
     vec![
         cas::operation(),
         delete::operation(),
@@ -40,29 +41,6 @@ pub(crate) const LIMITS: Limits = Limits {
     deadline_max: base::limits::REQUEST_DEADLINE_MAX,
 };
 
-/// How a value is written in JSON.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum Encoding {
-    /// As text.
-    #[default]
-    Text,
-    /// In base64, for bytes that are not text and for text with control characters.
-    Base64,
-}
-
-impl Encoding {
-    /// The bytes that `text` stands for. An error names `field`.
-    pub(crate) fn decode(self, field: &str, text: String) -> Result<Vec<u8>, OpError> {
-        match self {
-            Encoding::Text => Ok(text.into_bytes()),
-            Encoding::Base64 => BASE64
-                .decode(text.as_bytes())
-                .map_err(|error| OpError::field(field, format!("is not valid base64: {error}"))),
-        }
-    }
-}
-
 /// A key and what it holds.
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub(crate) struct KeyView {
@@ -81,13 +59,6 @@ pub(crate) struct KeyView {
     lease: Option<u64>,
 }
 
-impl KeyView {
-    /// About how many bytes it takes in an answer.
-    fn size(&self) -> usize {
-        self.key.len() + self.value.as_ref().map_or(0, String::len) + 128
-    }
-}
-
 pub(crate) fn view(key: &str, record: &KeyRecord, with_value: bool) -> KeyView {
     let text = plain_text(&record.value);
     KeyView {
@@ -99,14 +70,6 @@ pub(crate) fn view(key: &str, record: &KeyRecord, with_value: bool) -> KeyView {
         version: record.version,
         lease: record.lease.map(|lease| lease.0),
     }
-}
-
-/// The value as text, if JSON is to have it as text. Control characters, also those beyond ASCII such as U+009B, can move a
-/// terminal's cursor, and most take six bytes in JSON. Ends of lines and tabs take two, as quotes do.
-#[must_use]
-pub fn plain_text(value: &[u8]) -> Option<&str> {
-    let plain = |c: char| !c.is_control() || matches!(c, '\t' | '\n' | '\r');
-    std::str::from_utf8(value).ok().filter(|text| text.chars().all(plain))
 }
 
 /// The bytes that a text stands for, if they are not too many for a value.

@@ -6,12 +6,12 @@ use base::ErrorCode;
 use base::limits::{API_WAITS_MAX, KV_VALUE_BYTES_MAX};
 use futures::StreamExt;
 use metadata::{KeyChange, KeyChanged, Metadata};
+use ports::Ports;
 use rpc::{Call, Example, Guard, Limits, Method, OpError, Operation, READ_ERRORS, Role, Scope, Typed, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{KeyView, value_text, view};
-use crate::Ports;
 use crate::common::latest;
 use crate::rights;
 

@@ -1,12 +1,12 @@
 //! `lease.grant`: creates a lease.
 
 use metadata::{Command, CommandResult};
+use ports::{Ports, unexpected};
 use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
-use crate::common::{command_result, unexpected};
+use crate::common::command_result;
 use crate::kv::LIMITS;
 
 #[derive(Deserialize, JsonSchema)]

@@ -3,12 +3,12 @@
 use base::limits::API_CONNECTIONS_MAX;
 use base::{LeaseId, Millis, Mono};
 use futures::StreamExt;
+use ports::Ports;
 use rpc::{Call, Example, Guard, Limits, Method, OpError, Operation, Permission, READ_ERRORS, Scope, Typed};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::renew;
-use crate::Ports;
 use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]

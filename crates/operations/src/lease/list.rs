@@ -1,30 +1,18 @@
 //! `lease.list`: the leases.
 
 use base::LeaseId;
+use ports::Ports;
 use rpc::{Call, Column, Example, Guard, Method, OpError, Operation, Role};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
-use crate::Ports;
-use crate::common::{age_ms, keys_after, page, read};
+use crate::common::age_ms;
 use crate::kv::LIMITS;
+use crate::listing::ListInput;
 use crate::rights;
 
 /// Keys shown of one lease.
 const KEYS_SHOWN_MAX: usize = 16;
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-struct Input {
-    /// Only leases after this one: the `next` of the answer before.
-    after: Option<u64>,
-    /// How many leases to return at most.
-    #[schemars(range(min = 1))]
-    limit: Option<u32>,
-    /// Answer from this node's own copy, which may be behind, without asking the leader.
-    #[serde(default)]
-    stale: bool,
-}
 
 #[derive(Serialize, JsonSchema)]
 struct Output {
@@ -67,8 +55,8 @@ pub(crate) fn operation() -> Operation<Ports> {
         .table("/leases", COLUMNS, "no leases")
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let metadata = read(&call, input.stale).await?;
+async fn run(call: Call<Ports>, input: ListInput<u64>) -> Result<Output, OpError> {
+    let metadata = input.read(&call).await?;
     let view = |record: &metadata::LeaseRecord| LeaseView {
         lease: record.id.0,
         ttl_ms: record.ttl_ms,
@@ -76,10 +64,11 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
         key_count: metadata.kv.keys_of(record.id).count(),
         keys: metadata.kv.keys_of(record.id).take(KEYS_SHOWN_MAX).cloned().collect(),
     };
-    let listed = metadata.kv.leases.range(keys_after(input.after.map(LeaseId)));
-    let visible = listed.filter(|(lease, _)| rights::may_lease(&call, &metadata, Role::Viewer, **lease));
-    let leases = visible.map(|(_, record)| view(record));
-    let size = |lease: &LeaseView| 128 + lease.keys.iter().map(String::len).sum::<usize>();
-    let (leases, next) = page(leases, input.limit, size, |last| last.lease);
+    let (start, end) = input.range();
+    let (leases, next) = input.page(
+        metadata.kv.leases.range((start.map(LeaseId), end.map(LeaseId))).map(|(lease, record)| (&lease.0, record)),
+        |lease| rights::may_lease(&call, &metadata, Role::Viewer, LeaseId(*lease)),
+        |_, record| Some(view(record)),
+    );
     Ok(Output { leases, next })
 }

@@ -7,12 +7,12 @@ pub(crate) mod revoke;
 
 use base::{GroupId, LeaseId};
 use engine::{Reply, Request, Target};
+use ports::{Ports, failure, unexpected};
 use rpc::{Call, OpError};
 
-use crate::Ports;
-use crate::common::{ask_core, failure, unexpected};
+use crate::common::ask_core;
 
-pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
+pub(crate) fn operations() -> Vec<rpc::Operation<ports::Ports>> {
     vec![grant::operation(), keep::operation(), list::operation(), revoke::operation()]
 }
 

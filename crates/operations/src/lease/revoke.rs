@@ -2,12 +2,13 @@
 
 use base::LeaseId;
 use metadata::{Command, CommandResult};
+use ports::{Ports, unexpected};
+use rpc::human::count;
 use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
-use crate::common::{command_result, count, unexpected};
+use crate::common::command_result;
 use crate::kv::LIMITS;
 use crate::rights;
 

@@ -9,13 +9,13 @@ use data_encoding::HEXLOWER;
 use engine::{Reply, Request, RequestError, Target};
 use futures::future::{BoxFuture, Either, select};
 use metadata::{Command, CommandResult, KeyExpect, KeyLife, KeyRecord, Metadata};
+use ports::{Ports, unexpected};
 use rpc::{Call, Example, Idempotency, Limits, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{check_name, key_of, queue, queue_changed, value_of};
-use crate::Ports;
-use crate::common::{command_again, latest, random, unexpected};
+use crate::common::{command_again, latest, random};
 use crate::lease::renew;
 
 /// How often a call tries to enter the queue. A try fails only if another call under the same Idempotency-Key entered or left

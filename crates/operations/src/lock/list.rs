@@ -3,27 +3,15 @@
 use std::collections::BTreeSet;
 
 use metadata::Metadata;
+use ports::Ports;
 use rpc::{Call, Cell, Column, Example, Guard, Method, OpError, Operation};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
-use super::{PREFIX, owner_of, prefix_of, queue};
-use crate::Ports;
-use crate::common::{keys_after, page, read};
+use super::{owner_of, prefix_of, queue};
 use crate::kv::LIMITS;
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-struct Input {
-    /// Only locks whose names come after this one: the `next` of the answer before.
-    after: Option<String>,
-    /// How many locks to return at most.
-    #[schemars(range(min = 1))]
-    limit: Option<u32>,
-    /// Answer from this node's own copy, which may be behind, without asking the leader.
-    #[serde(default)]
-    stale: bool,
-}
+use crate::listing::ListInput;
+use crate::rights::LOCK_PREFIX;
 
 #[derive(Serialize, JsonSchema)]
 struct Output {
@@ -68,14 +56,15 @@ pub(crate) fn operation() -> Operation<Ports> {
         .table("/locks", COLUMNS, "no locks")
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let metadata = read(&call, input.stale).await?;
-    let name = |key: &str| Some(key.strip_prefix(PREFIX)?.rsplit_once('/')?.0.to_owned());
-    let names: BTreeSet<String> = metadata.kv.range(PREFIX, None).filter_map(|(key, _)| name(key)).collect();
-    let visible = names.range(keys_after(input.after)).filter(|name| call.principal.sees(name));
-    let locks = visible.filter_map(|name| view(&metadata, name));
-    let size = |lock: &LockView| 128 + lock.name.len() + lock.owner.len() + 8 * lock.waiting;
-    let (locks, next) = page(locks, input.limit, size, |last| last.name.clone());
+async fn run(call: Call<Ports>, input: ListInput) -> Result<Output, OpError> {
+    let metadata = input.read(&call).await?;
+    let name = |key: &str| Some(key.strip_prefix(LOCK_PREFIX)?.rsplit_once('/')?.0.to_owned());
+    let names: BTreeSet<String> = metadata.kv.range(LOCK_PREFIX, None).filter_map(|(key, _)| name(key)).collect();
+    let (locks, next) = input.page(
+        names.range(input.range()).map(|name| (name, ())),
+        |name| call.principal.sees(name),
+        |name, ()| view(&metadata, name),
+    );
     Ok(Output { locks, next })
 }
 

@@ -14,11 +14,11 @@ use bytes::Bytes;
 use metadata::{KeyRecord, Metadata};
 use rpc::OpError;
 
-pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
+use crate::rights::LOCK_PREFIX;
+
+pub(crate) fn operations() -> Vec<rpc::Operation<ports::Ports>> {
     vec![acquire::operation(), list::operation(), release::operation()]
 }
-
-pub(crate) const PREFIX: &str = "locks/";
 
 /// Whether a text can be the name of a lock.
 pub(crate) fn check_name(name: &str) -> Result<(), OpError> {
@@ -30,7 +30,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), OpError> {
 
 /// What the keys of a lock begin with.
 pub(crate) fn prefix_of(name: &str) -> String {
-    format!("{PREFIX}{name}/")
+    format!("{LOCK_PREFIX}{name}/")
 }
 
 /// The key of a place in the queue.
@@ -73,8 +73,8 @@ mod tests {
     use metadata::{Command, KeyLife};
 
     use super::*;
-    use crate::Core;
     use crate::testing::World;
+    use ports::Core;
 
     #[test]
     fn an_owner_is_told_from_the_call() {

@@ -2,12 +2,12 @@
 
 use base::LeaseId;
 use metadata::{Command, OnceKey};
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{check_name, queue};
-use crate::Ports;
 use crate::common::{Named, command_result, latest};
 use crate::kv::LIMITS;
 use crate::rights;

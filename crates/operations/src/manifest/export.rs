@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use ports::Ports;
 use rpc::{Call, Example, Guard, Method, OpError, Operation, Role};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 
-use super::{KINDS, Kind, name_of};
-use crate::Ports;
+use super::KINDS;
 use crate::common::latest;
+use crate::declaration::{Kind, name_of};
 
 /// Keys that come first, in this order.
 const LEADING: [&str; 14] = [

@@ -3,15 +3,17 @@
 use std::sync::LazyLock;
 
 use metadata::Metadata;
+use ports::Ports;
 use rpc::{Call, Example, Guard, Limits, Local, Method, OpError, Operation, Permission, Scope, WRITE_ERRORS, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use textfiles::yaml::{self, Node, at_line};
 
-use super::yaml::{self, Node, at_line};
-use super::{Change, KINDS, Kind, Planner, change, typing};
-use crate::Ports;
+use super::{KINDS, typing};
 use crate::common::latest;
+use crate::declaration::change::{self, Change};
+use crate::declaration::{Kind, Planner};
 use crate::limits::MANIFEST_ENTRIES_MAX;
 
 static SCHEMA: LazyLock<Value> = LazyLock::new(|| {
@@ -87,7 +89,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
         changes.iter_mut().for_each(|change| change.steps.clear());
     }
     let notes = unchanged.iter().filter_map(|it| Some(format!("{} {}: {}", it.kind, it.name, it.note.as_ref()?)));
-    let apps = super::items(&manifest["apps"])
+    let apps = crate::declaration::items(&manifest["apps"])
         .filter(|app| app["state"] != "absent")
         .filter_map(|app| app["name"].as_str())
         .map(String::from)

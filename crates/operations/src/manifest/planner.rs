@@ -1,47 +1,20 @@
 //! Works out the changes for a manifest, and tries each on a copy of the cluster's state.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use auth::acl::Acl;
-use base::{ErrorCode, NodeId};
-use metadata::{Command, CommandEnvelope, CommandResult, Metadata};
-use rpc::{Call, OpError, human};
+use base::ErrorCode;
+use rpc::{OpError, human};
 use serde_json::Value;
+use textfiles::yaml::Node;
 
-use super::yaml::Node;
-use super::{Change, KINDS, Kind, name_of, typed};
-use crate::Ports;
+use super::KINDS;
+use crate::declaration::change::Change;
+use crate::declaration::{Kind, Planner, name_of, typed};
 use crate::vm::settings::Settings;
 
 const ERRORS_NAMED_MAX: usize = 20;
 
-pub(crate) struct Planner<'a> {
-    pub call: &'a Call<Ports>,
-    pub manifest: &'a Value,
-    /// The cluster after the changes so far.
-    pub state: Metadata,
-    /// Where a volume goes if nothing ties it to a node.
-    pub volume_node: Option<NodeId>,
-    /// The ACLs that the file declares as present.
-    pub acls: BTreeSet<Acl>,
-    /// The old defaults that each topic has as its own settings until its entry is applied.
-    pub held_defaults: BTreeMap<String, BTreeMap<String, String>>,
-}
-
 impl Planner<'_> {
-    /// Fails as the cluster would.
-    pub fn rehearse(&mut self, command: Command) -> Result<(), OpError> {
-        let envelope = CommandEnvelope::new(None, self.call.clock.now().wall, command);
-        // Placing a partition looks at all others, and where it goes does not matter here.
-        let partitions = std::mem::take(&mut self.state.partitions);
-        let result = self.state.apply(self.state.applied + 1, &envelope);
-        self.state.partitions = partitions;
-        match result {
-            CommandResult::Refused { code, message } => Err(OpError::new(code, message)),
-            _ => Ok(()),
-        }
-    }
-
     /// A change for each entry, in the order in which they can be made. One without steps changes nothing.
     pub(super) fn plan(mut self, file: &Node) -> Result<Vec<Change>, OpError> {
         let manifest = self.manifest;

@@ -4,12 +4,13 @@ use std::sync::{Arc, LazyLock};
 
 use futures::executor::block_on;
 use metadata::{Command, ImageChange, ImageRecord};
+use ports::{Core, Ports};
 use rpc::{LoopbackOnly, OpError, Output, Registry};
 use serde_json::{Value, json};
 
-use super::{items, plan};
+use super::plan;
+use crate::declaration::items;
 use crate::testing::{World, call};
-use crate::{Core, Ports};
 
 const SHOP: &str = r#"
 topics:

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use rpc::{Measure, OpError, human};
 use serde_json::Value;
+use textfiles::yaml::{Content, Node, at_line};
 
-use super::items;
-use super::yaml::{Content, Node, at_line};
+use crate::declaration::items;
 
 /// The value of `field`, which is empty for the whole file. Bounds and required fields are left to `rpc::validate()`.
 pub(super) fn value(node: &Node, schema: &Value, field: &str) -> Result<Value, OpError> {

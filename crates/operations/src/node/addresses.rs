@@ -1,10 +1,9 @@
 //! `node.addresses`: where else the cluster's API can be reached.
 
+use ports::Ports;
 use rpc::{Call, Example, Guard, Method, NoInput, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::Ports;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Addresses {

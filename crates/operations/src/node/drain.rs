@@ -1,10 +1,10 @@
 //! `node.drain`: moves a node's work to other nodes for a while.
 
 use metadata::Command;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 
 use super::{ByNode, NodeRemovalStatus, change, left};
-use crate::Ports;
 use crate::common::{find_node, latest};
 
 pub(crate) fn operation() -> Operation<Ports> {

@@ -1,16 +1,17 @@
 //! `node.inspect`: one node, with its VMs and the contents of its disk.
 
 use base::ErrorCode;
-use rpc::{Call, Cell, Column, Example, Guard, Method, OpError, Operation, Scope, human};
+use ports::{DiskItem, GetFiles, GetLoad, Load, Ports, unexpected};
+use rpc::human::{self, count, paragraphs};
+use rpc::{Call, Cell, Column, Example, Guard, Method, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::ByNode;
 use super::list::{NodeView, views};
-use crate::beam::text::paragraphs;
-use crate::common::{ask_heard_among, count, find_node, is_large, statuses, unexpected};
-use crate::vm::SilentNodes;
-use crate::{DiskItem, GetFiles, GetLoad, Load, Ports, disk_contents, usage};
+use crate::common::{ask_heard_among, find_node, is_large, statuses};
+use crate::silent_nodes::SilentNodes;
+use crate::{disk_contents, usage};
 
 /// The text leaves out smaller items.
 const ITEMS_SHOWN_MAX: usize = 15;
@@ -88,7 +89,7 @@ async fn run(call: Call<Ports>, input: ByNode) -> Result<Output, OpError> {
         (Some(status), Some(files), Some(load)) => disk_contents(&metadata, status, files, load.now.disk_used_bytes),
         _ => Vec::new(),
     };
-    disk.retain(|item| item.is_visible(&call));
+    disk.retain(|item| usage::disk::is_visible(&call, item));
     let silent = SilentNodes::from_answers(&asked);
     let vms =
         metadata.vms.values().filter(|vm| vm.is_on(id) && call.principal.sees(vm.owner_name())).map(|vm| VmUsage {

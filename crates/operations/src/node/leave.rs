@@ -1,12 +1,12 @@
 //! `node.leave`: removes a running node after everything on it has moved.
 
 use metadata::Command;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{NodeRemovalStatus, change, check_topics, find_going, goes_already, is_alive, left};
-use crate::Ports;
 use crate::common::latest;
 
 #[derive(Deserialize, JsonSchema)]

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use base::NodeId;
 use engine::NodeStatus;
 use metadata::Metadata;
+use ports::{GetLoad, Load, NodeUsage, Ports};
 use rpc::{Call, Cell, Column, Example, Guard, Method, NoInput, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::common::{NodeAnswer, ask_every_node, statuses};
-use crate::{GetLoad, Load, NodeUsage, Ports, usage};
+use crate::usage;
 
 /// A node of the cluster.
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]

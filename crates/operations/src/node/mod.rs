@@ -3,12 +3,13 @@
 use base::{ErrorCode, Millis, NodeId};
 use compute::{Placement, VmDesired, place};
 use metadata::{Command, Metadata, NodeLifecycle};
+use ports::{Ports, node_name};
+use rpc::human::count;
 use rpc::{Call, OpError};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
-use crate::common::{command, count, find_node, node_name, status_of};
+use crate::common::{command, find_node, status_of};
 
 mod addresses;
 pub(crate) mod drain;
@@ -24,7 +25,7 @@ mod wait;
 
 pub use addresses::Addresses;
 
-pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
+pub(crate) fn operations() -> Vec<rpc::Operation<ports::Ports>> {
     vec![
         addresses::operation(),
         drain::operation(),

@@ -3,32 +3,19 @@
 use std::collections::BTreeMap;
 
 use base::limits::NODE_UNREACHABLE_AFTER;
-use base::{ClusterVersion, GroupId, Mesh, NodeId};
+use base::{ClusterVersion, GroupId, Mesh};
 use engine::NodeStatus;
 use futures::FutureExt;
 use futures::future::{join_all, try_join};
 use itertools::Itertools;
 use metadata::{Metadata, NodeRecord};
-use minicbor::{Decode, Encode};
-use rpc::{Call, Column, Example, Guard, Method, NoInput, OpError, Operation, Scope, human};
+use ports::{GetPeerPaths, PeerPaths, Ports, node_name};
+use rpc::human::{self, count};
+use rpc::{Call, Column, Example, Guard, Method, NoInput, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::common::{Deadlines, count, fan_out_deadline, node_name, some_names};
-use crate::{HostCall, Ports};
-
-/// Asks a node how it sends bulk data to the nodes that it is connected to.
-#[derive(Encode, Decode)]
-pub struct GetPeerPaths;
-
-/// For each of them, why over QUIC; `None` if over TCP.
-type Paths = BTreeMap<NodeId, Option<String>>;
-
-impl HostCall for GetPeerPaths {
-    const SERVICE: &'static str = "peers/paths";
-    const IS_QUESTION: bool = true;
-    type Answer = Paths;
-}
+use crate::common::{Deadlines, fan_out_deadline, some_names};
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
@@ -137,15 +124,15 @@ async fn ask_view(call: &Call<Ports>, metadata: &Metadata, deadlines: &Deadlines
 }
 
 /// Empty if the node does not say.
-async fn ask_paths(call: &Call<Ports>, record: &NodeRecord) -> Paths {
+async fn ask_paths(call: &Call<Ports>, record: &NodeRecord) -> PeerPaths {
     // The first release would let the call wait until its deadline.
     if record.member.versions.max < ClusterVersion::V3 {
-        return Paths::new();
+        return PeerPaths::new();
     }
     call.context.hosts.call(record.member.node, fan_out_deadline(call), GetPeerPaths).await.unwrap_or_default()
 }
 
-fn view(metadata: &Metadata, node: String, status: &NodeStatus, paths: Paths) -> View {
+fn view(metadata: &Metadata, node: String, status: &NodeStatus, paths: PeerPaths) -> View {
     let leader = status.groups.iter().find(|view| view.group == GroupId::META).and_then(|view| view.leader);
     let heard_ms = status.peers.iter().map(|(peer, ms)| (node_name(metadata, *peer), *ms)).collect();
     let mut view = View { node, leader: leader.map(|leader| node_name(metadata, leader)), heard_ms, ..View::default() };

@@ -1,12 +1,12 @@
 //! `node.remove`: removes a node that is gone for good.
 
 use metadata::Command;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{NodeRemovalStatus, change, find_going, is_alive, is_removing, left};
-use crate::Ports;
 use crate::common::latest;
 
 #[derive(Deserialize, JsonSchema)]

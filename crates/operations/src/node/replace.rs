@@ -1,12 +1,12 @@
 //! `node.replace`: moves everything from one node to another one.
 
 use metadata::Command;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{NodeRemovalStatus, change, find_going, going, is_alive, left};
-use crate::Ports;
 use crate::common::{find_node, latest};
 
 #[derive(Deserialize, JsonSchema)]

@@ -1,16 +1,14 @@
 //! `node.report`: what a maintainer needs to know of one node, without secrets.
 
-use std::collections::BTreeMap;
-
 use base::{ErrorCode, Millis};
-use minicbor::{Decode, Encode};
-use rpc::{Call, Example, Method, OpError, Operation, Permission, Scope, human};
+use ports::{GetNodeReport, NodeReport, Ports};
+use rpc::human::{self, paragraphs};
+use rpc::{Call, Example, Method, OpError, Operation, Permission, Scope};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
-use crate::beam::text::paragraphs;
+use crate::redact;
 use crate::survey::{Silence, survey};
-use crate::{HostCall, Ports, redact};
 
 const ANSWER_WITHIN: Millis = Millis(10_000);
 
@@ -19,23 +17,6 @@ const ANSWER_WITHIN: Millis = Millis(10_000);
 struct Input {
     /// The node, by name or id.
     name: String,
-}
-
-/// Asks a node for its [`NodeReport`].
-#[derive(Encode, Decode)]
-pub struct GetNodeReport;
-
-impl HostCall for GetNodeReport {
-    const SERVICE: &'static str = "node.report";
-    const IS_QUESTION: bool = true;
-    type Answer = NodeReport;
-}
-
-#[derive(Encode, Decode, Serialize, Deserialize, JsonSchema)]
-pub struct NodeReport {
-    /// Texts by name: `settings.toml`, `host.txt`, `metrics.txt` and `node.log`.
-    #[n(0)]
-    pub files: BTreeMap<String, String>,
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
@@ -54,7 +35,7 @@ async fn run(call: Call<Ports>, Input { name }: Input) -> Result<NodeReport, OpE
     let metadata = call.context.core.metadata();
     let ask = |node, deadline| call.context.hosts.call(node, deadline, GetNodeReport);
     let asked = survey(&call, &metadata, Some(&name), ANSWER_WITHIN, ask).await?.pop();
-    let mut report = asked.ok_or_else(crate::common::unexpected)?.answer.map_err(|silence| {
+    let mut report = asked.ok_or_else(ports::unexpected)?.answer.map_err(|silence| {
         let unsupported = matches!(silence, Silence::Unsupported);
         let code = if unsupported { ErrorCode::UnsupportedVersion } else { ErrorCode::Unreachable };
         OpError::new(code, format!("no report from {}: {silence}", human::one_line(&name)))

@@ -1,10 +1,10 @@
 //! `node.resume`: lets a drained node take work again.
 
 use metadata::Command;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 
 use super::{ByNode, NodeRemovalStatus, change};
-use crate::Ports;
 use crate::common::{find_node, latest};
 
 pub(crate) fn operation() -> Operation<Ports> {

@@ -3,13 +3,14 @@
 use base::NodeId;
 use compute::{VmDesired, VmPhase, VmRecord};
 use metadata::{Metadata, NodeLifecycle};
+use ports::Ports;
+use rpc::human::count;
 use rpc::{Call, Example, FollowUp, Method, OpError, Operation, Scope, Typed, WRITE_ERRORS};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{NodeRemovalStatus, find_going, going, kept_by};
-use crate::Ports;
-use crate::common::{NodeAnswer, count, latest, statuses};
+use crate::common::{NodeAnswer, latest, statuses};
 use crate::moves::{self, Progress, State};
 
 pub(super) const FLAG: FollowUp =
@@ -64,7 +65,7 @@ fn draining(metadata: &Metadata, asked: &[NodeAnswer], node: NodeId, name: &str)
     if !statuses(asked).any(|status| status.node == node) {
         return State::Moving(format!("{name} does not answer"));
     }
-    let leaders = crate::topic::leaders(asked);
+    let leaders = crate::common::leaders(asked);
     let elsewhere =
         statuses(asked).filter(|status| metadata.takes_replicas(status.node)).flat_map(|status| &status.groups);
     let followed = elsewhere.filter(|view| view.role == "follower").map(|view| view.group);

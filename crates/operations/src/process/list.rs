@@ -1,11 +1,11 @@
 //! `process.list`: everything that runs in the nodes.
 
+use ports::{GetActivity, Ports, ProcessKind};
 use rpc::{Call, Example, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{GetActivity, Listing, ProcessKind, gather, text};
-use crate::Ports;
+use super::{Listing, gather, text};
 use crate::limits::PROCESSES_MAX;
 
 const WINDOW_MS: u64 = 500;

@@ -1,18 +1,16 @@
 //! What runs inside the nodes. Each node measures, filters and ranks its own processes; they are merged here.
 
-mod activity;
 mod list;
 mod text;
 mod top;
 mod tree;
 
 use base::Millis;
+use ports::{Activity, GetActivity, NodeLoad, Ports, Process};
 use rpc::{Call, Limits, OpError, Operation, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use self::activity::{Activity, GetActivity, NodeLoad, Process, ProcessKind, Rank};
-use crate::Ports;
 use crate::survey::survey;
 
 /// How long a node may take beyond the time that it measures.

@@ -2,10 +2,11 @@
 
 use base::Mesh;
 use itertools::Itertools;
-use rpc::human;
+use ports::{NodeLoad, Process};
+use rpc::human::{self, paragraphs};
 
-use super::{Listing, NodeLoad, Process, Silent};
-use crate::beam::text::{paragraphs, section};
+use super::{Listing, Silent};
+use crate::beam::text::section;
 use crate::common::some_names;
 
 /// How many nodes of a large cluster get a row, so that the processes fit on the screen too.

@@ -1,11 +1,11 @@
 //! `process.top`: the busiest processes of all nodes.
 
+use ports::{GetActivity, Ports, ProcessKind, Rank};
 use rpc::{Call, Example, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{GetActivity, Listing, ProcessKind, Rank, gather, text};
-use crate::Ports;
+use super::{Listing, gather, text};
 use crate::limits::{PROCESS_WINDOW_MAX, PROCESSES_MAX};
 
 #[derive(Deserialize, JsonSchema)]

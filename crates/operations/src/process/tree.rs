@@ -1,13 +1,13 @@
 //! `process.tree`: the processes of all nodes, grouped by node, kind and the parts of their names.
 
-use rpc::{Call, Example, Method, OpError, Operation, human};
+use ports::{Ports, Process, ProcessKind};
+use rpc::human::{self, paragraphs};
+use rpc::{Call, Example, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::list::Filter;
-use super::{Process, ProcessKind, Silent, text};
-use crate::Ports;
-use crate::beam::text::paragraphs;
+use super::{Silent, text};
 use crate::beam::tree::branches;
 
 #[derive(Serialize, Deserialize, JsonSchema)]

@@ -1,24 +1,11 @@
 //! `schema.list`: the subjects of the schema registry.
 
+use ports::Ports;
 use rpc::{Call, Column, Example, Guard, Method, OpError, Operation};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
-use crate::Ports;
-use crate::common::{keys_after, page, read};
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-struct Input {
-    /// Only subjects whose names come after this one: the `next` of the answer before.
-    after: Option<String>,
-    /// How many subjects to return at most.
-    #[schemars(range(min = 1))]
-    limit: Option<u32>,
-    /// Answer from this node's own copy, which may be behind, without asking the leader.
-    #[serde(default)]
-    stale: bool,
-}
+use crate::listing::ListInput;
 
 #[derive(Serialize, JsonSchema)]
 struct Output {
@@ -62,20 +49,22 @@ pub(crate) fn operation() -> Operation<Ports> {
         .table("/subjects", COLUMNS, "no schemas")
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let store = &read(&call, input.stale).await?.schemas;
-    let visible = store.subjects.range(keys_after(input.after)).filter(|(name, _)| call.principal.sees(name));
-    let subjects = visible.filter_map(|(name, subject)| {
-        let (version, latest) = subject.listed(false).next_back()?;
-        Some(SubjectView {
-            name: name.clone(),
-            version,
-            id: latest.id,
-            schema_type: store.schemas[&latest.id].format.name(),
-            compatibility: store.level(Some(name)).name(),
-            mode: store.mode(Some(name)).name(),
-        })
-    });
-    let (subjects, next) = page(subjects, input.limit, |subject| 160 + subject.name.len(), |last| last.name.clone());
+async fn run(call: Call<Ports>, input: ListInput) -> Result<Output, OpError> {
+    let store = &input.read(&call).await?.schemas;
+    let (subjects, next) = input.page(
+        store.subjects.range(input.range()),
+        |name| call.principal.sees(name),
+        |name, subject| {
+            let (version, latest) = subject.listed(false).next_back()?;
+            Some(SubjectView {
+                name: name.clone(),
+                version,
+                id: latest.id,
+                schema_type: store.schemas[&latest.id].format.name(),
+                compatibility: store.level(Some(name)).name(),
+                mode: store.mode(Some(name)).name(),
+            })
+        },
+    );
     Ok(Output { subjects, next })
 }

@@ -1,14 +1,13 @@
 //! `schema.show`: one version of a subject.
 
+use ports::Ports;
 use rpc::{Call, Example, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
-use crate::common::read;
+use crate::listing::ReadInput;
 
 #[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
 struct Input {
     /// The subject, such as `orders-value`.
     #[schemars(length(min = 1, max = 500))]
@@ -16,9 +15,8 @@ struct Input {
     /// The version to show instead of the latest.
     #[schemars(range(min = 1))]
     at: Option<u32>,
-    /// Answer from this node's own copy, which may be behind, without asking the leader.
-    #[serde(default)]
-    stale: bool,
+    #[serde(flatten)]
+    state: ReadInput,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -51,7 +49,7 @@ fn text(output: Output) -> String {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let store = &read(&call, input.stale).await?.schemas;
+    let store = &input.state.read(&call).await?.schemas;
     let versions: Vec<_> =
         store.subjects.get(&input.subject).into_iter().flat_map(|found| found.listed(false)).collect();
     let Some(&(version, found)) = versions.iter().rfind(|(number, _)| input.at.is_none_or(|at| at == *number)) else {

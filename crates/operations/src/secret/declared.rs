@@ -2,13 +2,14 @@
 
 use auth::Sealed;
 use metadata::{Command, SecretChange, secret_purpose};
+use records::Encoding;
 use rpc::{OpError, Role, require};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::kv::Encoding;
-use crate::manifest::{Change, Kind, Planner, typed};
+use crate::declaration::change::Change;
+use crate::declaration::{Kind, Planner, typed};
 
 pub(crate) const KIND: Kind = Kind {
     list: "secrets",

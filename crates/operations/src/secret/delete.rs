@@ -1,11 +1,11 @@
 //! `secret.delete`: removes a secret.
 
 use metadata::{Command, SecretChange};
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
 use crate::common::command;
 
 #[derive(Deserialize, Serialize, JsonSchema)]

@@ -1,10 +1,10 @@
 //! `secret.list`: the secrets, without their values.
 
+use ports::Ports;
 use rpc::{Call, Column, Example, Guard, Method, NoInput, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::Ports;
 use crate::common::{age_ms, latest};
 
 #[derive(Serialize, JsonSchema)]

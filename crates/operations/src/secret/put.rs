@@ -2,13 +2,14 @@
 
 use metadata::limits::SECRET_BYTES_MAX;
 use metadata::{Command, SecretChange, secret_purpose};
+use ports::{Ports, failure};
+use records::Encoding;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
-use crate::common::{command, failure};
-use crate::kv::{Encoding, bytes_of};
+use crate::common::command;
+use crate::kv::bytes_of;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -47,7 +48,7 @@ pub(super) fn checked_value(
     value: String,
     encoding: Encoding,
 ) -> Result<bytes::Bytes, OpError> {
-    super::check_name("name", name)?;
+    crate::common::check_secret_name("name", name)?;
     let value = bytes_of("value", value, encoding)?;
     if !(1..=SECRET_BYTES_MAX).contains(&value.len()) {
         let [most, size] = [SECRET_BYTES_MAX, value.len()].map(human::bytes);

@@ -1,11 +1,9 @@
 //! `secret.rotate_key`: starts a new key for secrets.
 
+use ports::{Ports, failure};
 use rpc::{Call, Example, Idempotency, Method, NoInput, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::Ports;
-use crate::common::failure;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {

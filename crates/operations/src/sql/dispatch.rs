@@ -8,12 +8,11 @@ use futures::StreamExt;
 use futures::future::{Either, select};
 use futures::stream::BoxStream;
 use metadata::Metadata;
+use ports::{Ports, RunQuery, unexpected};
 use query_protocol::{Job, Output};
 use rpc::{Call, Clock, Guard, OpError, Operation, READ_ERRORS, Scope, Typed};
 
-use super::RunQuery;
-use crate::Ports;
-use crate::common::{latest, unexpected};
+use crate::common::latest;
 
 /// A running or waiting job reports several times a second.
 const SILENCE_MAX: Millis = Millis(10_000);

@@ -5,6 +5,7 @@ use std::future::ready;
 
 use base::{ErrorCode, Millis};
 use futures::{StreamExt, TryStreamExt};
+use ports::Ports;
 use query_protocol::limits::{QUERY_BYTES_MAX, QUERY_TIME_DEFAULT, QUERY_TIME_MAX, QUERY_WAIT_MAX};
 use query_protocol::{Job, Output, Parameter, Sql, SqlType};
 use rpc::{Call, Example, Limits, Method, OpError, Operation, Typed};
@@ -14,7 +15,6 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::{dispatch, placement};
-use crate::Ports;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -4,28 +4,10 @@ use std::sync::Arc;
 
 use auth::Principal;
 use futures::future::BoxFuture;
+use ports::{Ports, SYSTEM_TABLES, unexpected};
 use query_protocol::Objects;
 use rpc::{Authenticator, Clock, Credentials, Invocation, Observer, OpError, Output, Pipeline, Record, Registry};
 use serde_json::json;
-
-use crate::Ports;
-use crate::common::unexpected;
-
-/// A table's name is also the field of the output that holds the rows.
-const TABLES: [(&str, &str); 8] = [
-    ("apps", "app.list"),
-    ("groups", "group.lag"),
-    ("jobs", "job.list"),
-    ("keys", "kv.list"),
-    ("nodes", "node.list"),
-    ("topics", "topic.list"),
-    ("vms", "vm.list"),
-    ("volumes", "volume.list"),
-];
-
-pub fn system_table_names() -> impl Iterator<Item = &'static str> {
-    TABLES.into_iter().map(|(table, _)| table)
-}
 
 /// Reads them for callers that another call has admitted.
 pub struct SystemTables {
@@ -63,7 +45,7 @@ impl SystemTables {
 }
 
 fn operation_of(table: &str) -> Result<&'static str, OpError> {
-    let found = TABLES.iter().find(|(name, _)| *name == table).map(|(_, operation)| *operation);
+    let found = SYSTEM_TABLES.iter().find(|(name, _)| *name == table).map(|(_, operation)| *operation);
     found.ok_or_else(|| OpError::not_found(format!("there is no table system.{table}")))
 }
 
@@ -86,7 +68,7 @@ mod tests {
     #[test]
     fn each_table_is_a_list_that_changes_nothing() {
         let registry = crate::registry().unwrap();
-        for (table, operation) in super::TABLES {
+        for (table, operation) in ports::SYSTEM_TABLES {
             let spec = registry.get(operation).unwrap().spec();
             assert_eq!(spec.idempotency, rpc::Idempotency::Read);
             assert!(spec.output()["properties"][table]["items"]["properties"].is_object(), "{table}");

@@ -3,14 +3,14 @@
 use auth::sso::Provider;
 use base::Millis;
 use metadata::{SsoChange, SsoSettings};
+use ports::{Ports, SSO_SECRET_PURPOSE, failure};
 use rpc::{Call, Example, Idempotency, Local, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::change;
 use super::show::{SsoView, text};
-use super::{SECRET_PURPOSE, change};
-use crate::Ports;
-use crate::common::{failure, latest};
+use crate::common::latest;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -91,7 +91,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<SsoView, OpError> {
     let mut settings =
         SsoSettings { provider, client_secret: None, session: Millis(u64::from(input.session_minutes) * 60_000) };
     if let Some(secret) = input.client_secret {
-        let sealed = call.context.vault.seal(SECRET_PURPOSE, secret.trim().as_bytes(), call.deadline).await;
+        let sealed = call.context.vault.seal(SSO_SECRET_PURPOSE, secret.trim().as_bytes(), call.deadline).await;
         settings.client_secret = Some(sealed.map_err(failure)?);
     }
     change(&call, SsoChange::Configure(Box::new(settings))).await

@@ -1,10 +1,10 @@
 //! `sso.disable`: removes the identity provider.
 
 use metadata::SsoChange;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, NoInput, OpError, Operation, Permission};
 
 use super::show::{SsoView, text};
-use crate::Ports;
 
 pub(super) fn operation() -> Operation<Ports> {
     Operation::new("sso.disable", "Switch single sign-on off", (Method::Delete, "/v1/sso"), run)

@@ -3,11 +3,11 @@
 use auth::sso::{Callback, Subject};
 use base::ErrorCode;
 use metadata::TokenHolder;
+use ports::Ports;
 use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Scope, WRITE_ERRORS};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::Ports;
 use crate::access::{Login, issue_login};
 
 #[derive(Deserialize, JsonSchema)]

@@ -2,12 +2,12 @@
 
 use auth::Grant;
 use metadata::SsoChange;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::show::{SsoView, roles};
-use crate::Ports;
 use crate::common::not_valid;
 
 #[derive(Deserialize, JsonSchema)]

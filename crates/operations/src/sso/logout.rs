@@ -1,11 +1,10 @@
 //! `sso.logout`: ends the logins of one of the issuer's users.
 
 use metadata::{SSO_PREFIX, SsoChange};
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::Ports;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

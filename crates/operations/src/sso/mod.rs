@@ -6,7 +6,6 @@ mod finish;
 mod grant;
 mod logout;
 mod offer;
-pub(crate) mod port;
 mod revoke;
 mod show;
 pub(crate) mod start;
@@ -15,15 +14,11 @@ use std::sync::Arc;
 
 use auth::sso::Subject;
 use metadata::{Command, Sso, SsoChange};
+use ports::{Ports, SSO_SECRET_PURPOSE, SsoClient, failure};
 use rpc::{Call, Limits, OpError, Operation};
 
-use self::port::SsoClient;
 use self::show::SsoView;
-use crate::Ports;
-use crate::common::{command, failure, latest};
-
-/// What the client secret is sealed for.
-pub(crate) const SECRET_PURPOSE: &str = "sso client secret";
+use crate::common::{command, latest};
 
 pub(crate) fn operations() -> Vec<Operation<Ports>> {
     vec![
@@ -66,7 +61,7 @@ async fn current(call: &Call<Ports>) -> Result<Arc<Sso>, OpError> {
 
 async fn client(call: &Call<Ports>) -> Result<SsoClient, OpError> {
     let settings = current(call).await?.settings.clone();
-    let secret = settings.client_secret.map(|sealed| call.context.vault.open(SECRET_PURPOSE, &sealed));
+    let secret = settings.client_secret.map(|sealed| call.context.vault.open(SSO_SECRET_PURPOSE, &sealed));
     let secret = secret.transpose().map_err(failure)?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     Ok(SsoClient { provider: settings.provider, secret })
 }

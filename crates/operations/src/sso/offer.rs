@@ -1,11 +1,10 @@
 //! `sso.offer`: what a login page has to know.
 
 use auth::AccessMode;
+use ports::Ports;
 use rpc::{Call, Example, Guard, Method, NoInput, OpError, Operation};
 use schemars::JsonSchema;
 use serde::Serialize;
-
-use crate::Ports;
 
 #[derive(Serialize, JsonSchema)]
 struct Output {

@@ -1,11 +1,11 @@
 //! `sso.revoke`: takes a role from a group of the issuer.
 
 use metadata::SsoChange;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 
 use super::grant::Input;
 use super::show::{SsoView, roles};
-use crate::Ports;
 
 pub(super) fn operation() -> Operation<Ports> {
     Operation::new("sso.revoke", "Take a role from a group", (Method::Post, "/v1/sso/revoke"), run)

@@ -6,11 +6,11 @@ use auth::Grant;
 use auth::sso::{BROWSER_CALLBACK_PATH, TERMINAL_CALLBACK_PORT, terminal_redirect_uri};
 use base::Wall;
 use metadata::{Metadata, SSO_PREFIX, SsoSettings};
+use ports::Ports;
 use rpc::{Call, Column, Example, Method, NoInput, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
 use crate::common::latest;
 
 #[derive(Default, Serialize, Deserialize, JsonSchema)]

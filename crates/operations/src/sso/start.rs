@@ -1,11 +1,10 @@
 //! `sso.start`: begins a login at the issuer.
 
 use auth::sso::Challenge;
+use ports::Ports;
 use rpc::{Call, Example, Guard, Method, OpError, Operation, Scope, WRITE_ERRORS};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::Ports;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -2,12 +2,12 @@
 
 use futures::future::join_all;
 use metadata::NodeRecord;
+use ports::{Ports, TaskView};
 use rpc::{Call, Example, Method, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::common::{fan_out_deadline, find_node, within};
-use crate::{Ports, TaskView};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

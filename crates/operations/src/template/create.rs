@@ -1,12 +1,12 @@
 //! `template.create`: saves a running VM.
 
 use base::ErrorCode;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::save::{Progress, save, text};
-use crate::Ports;
 use crate::common::{latest, not_valid};
 
 #[derive(Deserialize, JsonSchema)]
@@ -41,7 +41,7 @@ async fn run(call: Call<Ports>, Input { name, from }: Input) -> Result<Typed<Pro
             format!("an image is called {name}, and templates share their names"),
         ));
     }
-    let vm = crate::vm::find(&metadata, &from)?;
-    crate::vm::roles::require_all(&call, &vm.spec)?;
+    let vm = crate::vm_lookup::find(&metadata, &from)?;
+    crate::rights::require_vm_roles(&call, &vm.spec)?;
     save(call, &metadata, vm, Some(name))
 }

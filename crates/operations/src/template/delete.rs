@@ -1,11 +1,11 @@
 //! `template.delete`: removes the name of a template.
 
 use metadata::{Command, ImageChange};
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::Ports;
 use crate::common::{Named, command, latest};
 
 #[derive(Deserialize, JsonSchema)]

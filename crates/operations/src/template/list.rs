@@ -1,20 +1,12 @@
 //! `template.list`: all templates.
 
+use ports::Ports;
 use rpc::{Call, Cell, Column, Example, Guard, Method, OpError, Operation};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
-use crate::Ports;
-use crate::common::read;
 use crate::image::ImageView;
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-struct Input {
-    /// Answer from this node's copy of the state, without asking the leader.
-    #[serde(default)]
-    stale: bool,
-}
+use crate::listing::ReadInput;
 
 /// A template.
 #[derive(Serialize, JsonSchema)]
@@ -54,8 +46,8 @@ pub(super) fn operation() -> Operation<Ports> {
         .table("/templates", COLUMNS, "no templates; create one with `muster template create NAME --from VM`")
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let metadata = read(&call, input.stale).await?;
+async fn run(call: Call<Ports>, input: ReadInput) -> Result<Output, OpError> {
+    let metadata = input.read(&call).await?;
     let visible = metadata.images.iter().filter(|(name, _)| call.principal.sees(name));
     let views = visible.filter_map(|(name, record)| {
         let compute::Template { cpus, memory_mib, platform, .. } = *record.image.config.template.clone()?;

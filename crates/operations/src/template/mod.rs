@@ -7,10 +7,8 @@ pub(crate) mod save;
 
 use compute::{ImageKind, VmSpec};
 use metadata::{ImageRecord, Metadata};
+use ports::Ports;
 use rpc::{OpError, Operation};
-
-pub use self::save::SaveVm;
-use crate::Ports;
 
 pub(crate) fn operations() -> Vec<Operation<Ports>> {
     vec![create::operation(), delete::operation(), list::operation()]

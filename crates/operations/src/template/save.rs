@@ -1,35 +1,18 @@
 //! Has a host save one of its guests, for a template or a suspension.
 
-use base::{ClusterVersion, ErrorCode, Millis, StartId};
+use base::{ClusterVersion, ErrorCode, Millis};
 use compute::VmRecord;
 use futures::StreamExt;
 use futures::stream::{iter, once};
 use metadata::Metadata;
-use minicbor::{Decode, Encode};
+use ports::{Ports, SaveVm, node_name};
 use rpc::{Call, OpError, Typed, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::common::{latest, node_name, notes_text};
-use crate::{HostCall, Ports};
+use crate::common::{latest, notes_text};
 
 const SAVED_WITHIN: Millis = Millis(3_600_000);
-
-/// The host carries this out even if the caller goes away.
-#[derive(Encode, Decode)]
-pub struct SaveVm {
-    #[n(0)]
-    pub guest: StartId,
-    /// `None` suspends the VM.
-    #[n(1)]
-    pub template: Option<String>,
-}
-
-impl HostCall for SaveVm {
-    const SERVICE: &'static str = "vm.save";
-    /// The reason why no second node has the file yet.
-    type Answer = Option<String>;
-}
 
 /// A step in saving a VM.
 #[derive(Serialize, Deserialize, JsonSchema)]

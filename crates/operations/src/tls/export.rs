@@ -1,10 +1,10 @@
 //! `tls.export`: what clients have to trust.
 
+use ports::Ports;
 use rpc::{Call, Example, Guard, Method, NoInput, OpError, Operation, READ_ERRORS, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
 use crate::common::latest;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -26,7 +26,7 @@ pub(super) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
-    let pem = super::bundle(&*latest(&call).await?);
+    let pem = crate::authority::bundle(&*latest(&call).await?);
     if pem.is_empty() {
         let error = OpError::not_found("the cluster has no certificate authority");
         return Err(

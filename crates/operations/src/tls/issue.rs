@@ -2,14 +2,12 @@
 
 use base::Millis;
 use metadata::{AccessChange, UserChange};
+use ports::{Ports, failure, unexpected};
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tls::Issued;
 use tls::limits::{CERTIFICATE_LIFETIME_MAX, CERTIFICATE_LIFETIME_MIN, USER_CERTIFICATE_LIFETIME};
-
-use crate::Ports;
-use crate::common::{failure, unexpected};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -51,7 +49,7 @@ pub(super) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    crate::user::require_manager(&call, &*crate::common::latest(&call).await?, &input.user)?;
+    crate::access::credentials::require_manager(&call, &*crate::common::latest(&call).await?, &input.user)?;
     let Issued { certificate, key, description } =
         issue_for(&call, &input.user, Millis(input.expires_in_s * 1_000)).await?;
     Ok(Output { certificate, key, fingerprint: description.fingerprint.to_string(), expires_ms: description.expires.0 })
@@ -59,11 +57,11 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
 
 /// Issues a certificate and adds it to the user's record. The caller's right to that must have been checked.
 pub(crate) async fn issue_for(call: &Call<Ports>, user: &str, lifetime: Millis) -> Result<Issued, OpError> {
-    let metadata = super::with_authority(call).await?;
+    let metadata = crate::authority::with_authority(call).await?;
     // The newest, so that the certificate outlasts a rotation.
     let record = metadata.authorities.last().ok_or_else(unexpected)?;
-    let authority = super::open_authority(&*call.context.vault, record).map_err(failure)?;
-    let issued = authority.issue_to_user(user, call.clock.now().wall, lifetime).map_err(super::internal)?;
+    let authority = crate::authority::open_authority(&*call.context.vault, record).map_err(failure)?;
+    let issued = authority.issue_to_user(user, call.clock.now().wall, lifetime).map_err(crate::authority::internal)?;
     let change = UserChange::AddCertificate(issued.description.fingerprint.0, issued.description.expires);
     let change = AccessChange::ChangeUser { name: user.to_owned(), change };
     // A retry through another node has another key, which must be recorded too.

@@ -2,54 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use alerts::{authority_remedy, expiry};
 use auth::{Principal, Role};
 use base::{ClusterVersion, NodeId, Wall};
 use engine::RequestError;
 use futures::future::join_all;
 use metadata::Metadata;
-use minicbor::{Decode, Encode};
+use ports::{CertificateReport, GetCertificate, Ports, ServedCertificate, node_name};
 use rpc::Call;
 use tls::Description;
-use tls::limits::CERTIFICATE_WARNING;
 
-use crate::common::{fan_out_deadline, node_name};
-use crate::{HostCall, Ports};
-
-/// Asks a node which certificate it presents.
-#[derive(Encode, Decode)]
-pub struct GetCertificate;
-
-impl HostCall for GetCertificate {
-    const SERVICE: &'static str = "tls.certificate";
-    const IS_QUESTION: bool = true;
-    type Answer = CertificateReport;
-}
-
-/// A node's answer.
-#[derive(Clone, Default, PartialEq, Eq, Encode, Decode)]
-pub struct CertificateReport {
-    #[n(0)]
-    pub certificate: Option<ServedCertificate>,
-    /// What the operator has to fix.
-    #[n(1)]
-    pub problems: Vec<String>,
-}
-
-/// The certificate that clients get, unless they pin the cluster's authority.
-#[derive(Clone, PartialEq, Eq, Encode, Decode)]
-pub struct ServedCertificate {
-    /// `None` if the cluster's authority issued it.
-    #[n(0)]
-    pub file: Option<String>,
-    #[n(1)]
-    pub fingerprint: String,
-    #[n(2)]
-    pub names: Vec<String>,
-    #[n(3)]
-    pub valid_from: Wall,
-    #[n(4)]
-    pub expires: Wall,
-}
+use crate::common::fan_out_deadline;
 
 type Answer = (NodeId, Result<CertificateReport, RequestError>);
 
@@ -103,40 +66,4 @@ pub(super) fn expiring(metadata: &Metadata, answers: &[Answer], now: Wall) -> Ve
         Some(format!("{name}: the certificate in {file} {when}: replace the file; no restart is needed"))
     });
     authority.into_iter().chain(files).collect()
-}
-
-/// The next step in replacing the authority.
-pub(crate) fn authority_remedy(metadata: &Metadata) -> &'static str {
-    match metadata.authorities.len() {
-        0 | 1 => "replace it with `muster tls rotate`",
-        _ => "once clients trust the new one, run `muster tls rotate --finish`",
-    }
-}
-
-/// Tools such as certbot renew when a third of the lifetime is left, so only the last quarter is a reason to warn.
-pub(crate) fn expiry(valid_from: Wall, expires: Wall, now: Wall) -> Option<String> {
-    if now < valid_from {
-        return Some(format!("is not valid for another {}", rpc::human::duration(valid_from.0.abs_diff(now.0))));
-    }
-    let distance = expires.0.abs_diff(now.0);
-    if expires <= now {
-        return Some(format!("expired {} ago", rpc::human::duration(distance)));
-    }
-    let soon = distance <= CERTIFICATE_WARNING.0.min(expires.0.abs_diff(valid_from.0) / 4);
-    soon.then(|| format!("expires in {}", rpc::human::duration(distance)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_warning_comes_when_renewal_is_overdue() {
-        let day = |number: i64| Wall(number * 86_400_000);
-        let told = |lifetime, now| expiry(day(0), day(lifetime), day(now)).unwrap_or_default();
-        assert_eq!([told(90, 61), told(365, 334), told(6, 4)], ["", "", ""]);
-        assert!([told(90, 68), told(365, 335), told(6, 5)].iter().all(|text| text.starts_with("expires in")));
-        assert!(told(90, 91).starts_with("expired"));
-        assert!(told(90, -365).starts_with("is not valid for another"));
-    }
 }

@@ -1,13 +1,14 @@
 //! `tls.revoke`: ends client certificates.
 
 use metadata::{AccessChange, UserChange};
-use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
+use ports::Ports;
+use rpc::human::{self, count};
+use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tls::Fingerprint;
 
-use crate::Ports;
-use crate::common::{count, latest};
+use crate::common::latest;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -40,7 +41,7 @@ async fn run(call: Call<Ports>, Input { user, fingerprint }: Input) -> Result<Ou
     let only = fingerprint.map(|text| text.parse().map(|Fingerprint(bytes)| bytes)).transpose();
     let only = only.map_err(|error| OpError::invalid_argument(error.to_string()))?;
     let metadata = latest(&call).await?;
-    crate::user::require_manager(&call, &metadata, &user)?;
+    crate::access::credentials::require_manager(&call, &metadata, &user)?;
     let held = metadata.access.users.get(&user).into_iter().flat_map(|user| &user.certificates);
     let revoked = held.filter(|(known, _)| only.is_none_or(|only| only == *known)).count();
     if revoked == 0 && only.is_some() {

@@ -1,13 +1,13 @@
 //! `tls.rotate`: replaces the authority, in two steps so that no client has to be interrupted.
 
 use metadata::{AuthorityChange, Command};
+use ports::{Ports, unexpected};
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tls::Fingerprint;
 
-use crate::Ports;
-use crate::common::{command, unexpected};
+use crate::common::command;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -41,7 +41,11 @@ pub(super) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, Input { finish }: Input) -> Result<Output, OpError> {
-    let change = if finish { AuthorityChange::Finish } else { AuthorityChange::Prepare(super::generate(&call).await?) };
+    let change = if finish {
+        AuthorityChange::Finish
+    } else {
+        AuthorityChange::Prepare(crate::authority::generate(&call).await?)
+    };
     let (_, metadata) = command(&call, Command::ChangeAuthority { change }).await?;
     let newest = metadata.authorities.last().ok_or_else(unexpected)?;
     Ok(Output { fingerprint: Fingerprint::of(&newest.certificate).to_string(), finished: finish })

@@ -3,14 +3,13 @@
 use auth::Role;
 use base::Wall;
 use metadata::Metadata;
+use ports::{Ports, node_name};
 use rpc::{Call, Column, Example, Guard, Method, NoInput, OpError, Operation, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tls::{Description, Fingerprint};
 
 use super::reports;
-use crate::Ports;
-use crate::common::node_name;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
@@ -66,7 +65,7 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
     let mut output = Output { authorities: Vec::new(), nodes: Vec::new(), users: Vec::new(), warnings };
     for (name, authority) in ["current", "next"].into_iter().zip(&metadata.authorities) {
         let Description { fingerprint, expires, .. } =
-            Description::of(&authority.certificate).map_err(super::internal)?;
+            Description::of(&authority.certificate).map_err(crate::authority::internal)?;
         output.authorities.push(row(name, fingerprint.to_string(), expires));
     }
     for (node, answer) in answers {

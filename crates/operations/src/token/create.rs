@@ -4,13 +4,13 @@ use std::net::SocketAddr;
 
 use base::Millis;
 use metadata::{Command, CommandResult, token_hash};
+use ports::{Ports, unexpected};
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use wire::{JoinToken, TokenRecovery, TokenSeed};
 
-use crate::Ports;
-use crate::common::{command, random, unexpected};
+use crate::common::{command, random};
 
 /// How many members a token names. One that answers is enough to join.
 const SEEDS_MAX: usize = 16;

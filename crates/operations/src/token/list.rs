@@ -1,19 +1,12 @@
 //! `token.list`: the join tokens, without their secrets.
 
+use ports::Ports;
 use rpc::{Call, Column, Example, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
-use crate::Ports;
-use crate::common::{age_ms, read};
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-struct Input {
-    /// Answer from this node's own copy, which may be behind, without asking the leader.
-    #[serde(default)]
-    stale: bool,
-}
+use crate::common::age_ms;
+use crate::listing::ReadInput;
 
 #[derive(Serialize, JsonSchema)]
 struct Output {
@@ -49,8 +42,8 @@ pub(crate) fn operation() -> Operation<Ports> {
         .table("/tokens", COLUMNS, "no tokens; create one with `muster token create`")
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let metadata = read(&call, input.stale).await?;
+async fn run(call: Call<Ports>, input: ReadInput) -> Result<Output, OpError> {
+    let metadata = input.read(&call).await?;
     let now = call.clock.now().wall;
     let tokens = metadata.tokens.values().map(|token| TokenView {
         id: token.id,

@@ -4,6 +4,6 @@ pub(crate) mod create;
 pub(crate) mod list;
 pub(crate) mod revoke;
 
-pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
+pub(crate) fn operations() -> Vec<rpc::Operation<ports::Ports>> {
     vec![create::operation(), list::operation(), revoke::operation()]
 }

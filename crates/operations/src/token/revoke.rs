@@ -2,11 +2,11 @@
 
 use base::ErrorCode;
 use metadata::Command;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
 use crate::common::command;
 
 #[derive(Deserialize, JsonSchema)]

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use metadata::Command;
+use ports::Ports;
 use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::TopicView;
-use crate::Ports;
 use crate::common::{age_ms, command, not_valid};
 use crate::rights;
 

@@ -11,6 +11,8 @@ use engine::ReadPartition;
 use futures::future::try_join_all;
 use futures::stream::select_all;
 use futures::{StreamExt, TryStreamExt};
+use ports::Ports;
+use records::{RecordView, read_partition, visible_records};
 use rpc::{Call, Example, Guard, Limits, Method, OpError, Operation, READ_ERRORS, Role, Scope, Typed};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -18,11 +20,9 @@ use stream::BatchHeader;
 
 use super::decoding::{decode, decoded_at_once};
 use super::format::Format;
-use super::position::{Position, ends, read_partition};
-use super::records::{RecordView, visible_records};
-use crate::Ports;
+use super::position::{Position, ends};
 use crate::common::latest;
-use crate::group::offsets::{Progress, committed};
+use crate::coordinators::offsets::{Progress, committed};
 use crate::rights;
 
 /// Bytes of records taken from a partition at once.

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use base::TopicId;
 use metadata::Command;
 use metadata::cluster_settings::NUM_PARTITIONS;
-use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, human};
+use ports::Ports;
+use rpc::human::{self, count};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::TopicView;
-use crate::Ports;
-use crate::common::{command, not_valid, random};
-use crate::common::{count, notes_text};
+use crate::common::{command, not_valid, notes_text, random};
 use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use base::TopicId;
 use metadata::cluster_settings::NUM_PARTITIONS;
 use metadata::{Command, Metadata, TopicRecord};
+use ports::Ports;
 use rpc::{Call, OpError, Role};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -13,8 +14,9 @@ use stream::topic::{Compaction, Retention, check_config, check_name, is_throttle
 
 use super::configure::DEFAULT;
 use crate::common::not_valid;
-use crate::manifest::{Change, Kind, Planner, concise, items, typed};
-use crate::{Ports, rights};
+use crate::declaration::change::Change;
+use crate::declaration::{Kind, Planner, concise, items, typed};
+use crate::rights;
 
 pub(crate) const KIND: Kind =
     Kind { list: "topics", noun: "topic", schema: rpc::schema_of::<Entry>, present, absent, export };

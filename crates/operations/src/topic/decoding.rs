@@ -6,55 +6,15 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
 use metadata::schemas::Store;
+use ports::Ports;
+use records::{Decoded, DecodedRecord, plain_text};
 use rpc::Call;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 use stream::record::Record;
-
-use crate::{Ports, plain_text};
 
 /// How many records of each partition are decoded at once. All partitions of a call hold their results at the same time.
 pub(crate) fn decoded_at_once(partitions: usize) -> usize {
     (2_000 / partitions.max(1)).clamp(1, 500)
-}
-
-/// Runs the parsers of schemas where they cannot harm the node.
-pub trait Decoder: Send + Sync {
-    /// For each id of a schema with data, returns JSON or the reason why there is none.
-    fn decode(&self, store: Store, items: Vec<(u32, Bytes)>) -> BoxFuture<'_, Vec<Result<String, String>>>;
-}
-
-/// For a core without processes, as in the simulator.
-pub struct NoDecoder;
-
-impl Decoder for NoDecoder {
-    fn decode(&self, _: Store, items: Vec<(u32, Bytes)>) -> BoxFuture<'_, Vec<Result<String, String>>> {
-        Box::pin(std::future::ready(vec![Err("this node decodes nothing".to_owned()); items.len()]))
-    }
-}
-
-/// A key or value as its registered schema reads it.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-pub(crate) struct Decoded {
-    pub schema_id: Option<u32>,
-    /// `AVRO`, `PROTOBUF` or `JSON`; null if the schema is unknown.
-    pub schema_type: Option<String>,
-    /// The data as the text of a JSON document, so that large numbers stay exact; null if it cannot be decoded.
-    pub json: Option<String>,
-    /// Why it cannot be decoded.
-    pub problem: Option<String>,
-}
-
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-pub(crate) struct DecodedRecord {
-    /// Absent unless the key has a schema.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub decoded_key: Option<Decoded>,
-    /// Absent unless the value has a schema.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub decoded_value: Option<Decoded>,
 }
 
 pub(crate) fn json_of(decoded: &Option<Decoded>) -> Option<&str> {

@@ -2,11 +2,11 @@
 
 use compute::job::JobRecord;
 use metadata::{Command, EVENTS_TOPIC};
+use ports::Ports;
 use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::Ports;
 use crate::common::{Named, command};
 use crate::rights;
 use crate::warned::Warned;

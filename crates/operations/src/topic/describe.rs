@@ -1,25 +1,24 @@
 //! `topic.describe`: shows a topic and its partitions.
 
 use metadata::{Metadata, TopicRecord};
+use ports::{Ports, node_name};
 use rpc::{Call, Column, Example, Guard, Method, OpError, Operation, READ_ERRORS, Role, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stream::topic::Setting;
 
 use super::TopicView;
-use crate::Ports;
-use crate::common::{age_ms, ask_heard_nodes, node_name, read};
+use crate::common::{age_ms, ask_heard_nodes};
+use crate::listing::ReadInput;
 use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
 struct Input {
     /// The topic's name.
     #[schemars(length(min = 1, max = 249))]
     name: String,
-    /// Answer from this node's own copy, which may be behind, without asking the leader.
-    #[serde(default)]
-    stale: bool,
+    #[serde(flatten)]
+    state: ReadInput,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -99,10 +98,10 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     rights::topic(&call, Role::Viewer, &input.name)?;
-    let metadata = read(&call, input.stale).await?;
+    let metadata = input.state.read(&call).await?;
     let topic = super::find(&metadata, &input.name)?;
     let asked = ask_heard_nodes(&call, &metadata).await;
-    let leaders = super::leaders(&asked);
+    let leaders = crate::common::leaders(&asked);
     let sizes = super::Replicas::new(&asked);
     let partitions = topic.partitions.iter().enumerate().map(|(partition, group)| {
         let leader = leaders.get(group);

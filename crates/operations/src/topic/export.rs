@@ -3,15 +3,16 @@
 use std::future::ready;
 
 use futures::{StreamExt, TryStreamExt};
+use ports::{Ports, keeper};
 use query_protocol::limits::QUERY_TIME_MAX;
 use query_protocol::{Job, Output};
 use rpc::{Call, Method, OpError, Operation, Role, Typed};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::rights;
+use crate::sql::dispatch;
 use crate::sql::query::{Progress, Summary};
-use crate::sql::{dispatch, keeper};
-use crate::{Ports, rights};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -1,13 +1,14 @@
 //! `topic.files`: how far a topic's columns and text index are.
 
+use ports::{GetQueryFiles, Ports, QueryFiles, failure, keeper};
 use rpc::{Call, Column, Example, Method, OpError, Operation, Role};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::export::Input;
-use crate::common::{failure, latest};
-use crate::sql::{GetQueryFiles, QueryFiles, dispatch, keeper};
-use crate::{Ports, rights};
+use crate::common::latest;
+use crate::rights;
+use crate::sql::dispatch;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {

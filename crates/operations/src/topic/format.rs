@@ -1,9 +1,8 @@
 //! Templates for records, such as `{partition}:{offset} {value}`.
 
 use jiff::Timestamp;
+use records::RecordView;
 use rpc::OpError;
-
-use super::records::RecordView;
 
 type Render = fn(&RecordView) -> String;
 

@@ -1,13 +1,14 @@
 //! `topic.grow`: adds partitions to a topic.
 
 use metadata::Command;
+use ports::Ports;
 use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::TopicView;
 use crate::common::{age_ms, command, latest};
-use crate::{Ports, rights};
+use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

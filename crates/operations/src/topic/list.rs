@@ -1,25 +1,19 @@
 //! `topic.list`: all topics.
 
+use ports::Ports;
 use rpc::{Call, Column, Example, Guard, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::TopicView;
-use crate::Ports;
-use crate::common::{age_ms, keys_after, page, read};
+use crate::common::age_ms;
+use crate::listing::ListInput;
 use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
 struct Input {
-    /// Only topics whose names come after this one: the `next` of the answer before.
-    after: Option<String>,
-    /// How many topics to return at most.
-    #[schemars(range(min = 1))]
-    limit: Option<u32>,
-    /// List the topics of this node's own copy, which may be behind, without asking the leader.
-    #[serde(default)]
-    stale: bool,
+    #[serde(flatten)]
+    list: ListInput,
     /// Leave out the topics that muster itself writes.
     #[serde(default)]
     hide_system: bool,
@@ -71,24 +65,20 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let metadata = read(&call, input.stale).await?;
+    let metadata = input.list.read(&call).await?;
     let asked = if input.without_sizes { Vec::new() } else { crate::common::ask_heard_nodes(&call, &metadata).await };
-    let topics = metadata.topics.range(keys_after(input.after)).filter(|(name, _)| rights::sees_topic(&call, name));
-    let topics = topics.filter(|(name, _)| !input.hide_system || metadata.own_topic(name).is_none());
-    let topics = topics.map(|(_, topic)| super::view(&metadata, topic, age_ms(&call, topic.created)));
-    let size = |topic: &TopicView| {
-        480 + 128 * topic.notes.len()
-            + topic.name.len()
-            + topic.config.iter().map(|(k, v)| k.len() + v.len()).sum::<usize>()
-    };
-    let (topics, next) = page(topics, input.limit, size, |last| last.name.clone());
     let replicas = super::Replicas::new(&asked);
     let listed = |topic: TopicView| {
         let groups = &metadata.topics[&topic.name].partitions;
         let replicas_down = groups.iter().map(|group| super::down(&metadata, &asked, *group).len()).sum();
         ListedTopic { kept: replicas.kept(groups), replicas_down, topic }
     };
-    Ok(Output { topics: topics.into_iter().map(listed).collect(), next })
+    let (topics, next) = input.list.page(
+        metadata.topics.range(input.list.range()),
+        |name| rights::sees_topic(&call, name) && !(input.hide_system && metadata.own_topic(name).is_some()),
+        |_, topic| Some(listed(super::view(&metadata, topic, age_ms(&call, topic.created)))),
+    );
+    Ok(Output { topics, next })
 }
 
 fn text(output: Output) -> String {

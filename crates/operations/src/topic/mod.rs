@@ -6,12 +6,12 @@ use std::sync::Arc;
 use base::{ErrorCode, GroupId};
 use engine::GroupView;
 use metadata::{Metadata, TopicRecord};
+use ports::{Ports, node_name};
 use rpc::{Call, OpError};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
-use crate::common::{NodeAnswer, latest, node_name};
+use crate::common::{NodeAnswer, latest};
 
 pub(crate) mod configure;
 pub(crate) mod consume;
@@ -29,12 +29,11 @@ pub(crate) mod position;
 pub(crate) mod produce;
 mod ranked;
 pub(crate) mod reassign;
-pub(crate) mod records;
 pub(crate) mod scan;
 mod search;
 mod wait;
 
-pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
+pub(crate) fn operations() -> Vec<rpc::Operation<ports::Ports>> {
     vec![
         configure::operation(),
         reassign::operation(),
@@ -141,22 +140,7 @@ fn caveats(config: &[(String, String)]) -> Vec<String> {
     config.iter().filter_map(|(key, value)| Some(format!("{key} {}", stream::topic::caveat(key, value)?))).collect()
 }
 
-/// The leader's own view of each group, among all answers: of the highest term, if two claim it.
-pub(crate) fn leaders(asked: &[NodeAnswer]) -> BTreeMap<GroupId, (base::NodeId, &GroupView)> {
-    let mut leaders: BTreeMap<GroupId, (base::NodeId, &GroupView)> = BTreeMap::new();
-    for one in asked {
-        let Ok(status) = &one.answer else { continue };
-        for view in status.groups.iter().filter(|view| view.role == "leader") {
-            let newer = leaders.get(&view.group).is_none_or(|(_, other)| other.term < view.term);
-            if newer {
-                leaders.insert(view.group, (status.node, view));
-            }
-        }
-    }
-    leaders
-}
-
-/// Where a partition ends, if one of the [`leaders`] has told.
+/// Where a partition ends, if one of the [`crate::common::leaders`] has told.
 pub(crate) fn high_watermark(
     metadata: &Metadata,
     leaders: &BTreeMap<GroupId, (base::NodeId, &GroupView)>,

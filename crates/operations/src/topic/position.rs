@@ -1,12 +1,11 @@
 //! Where in a partition something begins, as people say it.
 
-use base::{ErrorCode, GroupId, Mono};
-use engine::{PartitionBatches, ReadPartition, Reply, Request, Target};
+use base::{ErrorCode, GroupId};
+use engine::{PartitionBatches, ReadPartition};
 use jiff::Timestamp;
+use ports::Ports;
+use records::read_partition;
 use rpc::{Call, OpError};
-
-use crate::common::{failure, unexpected};
-use crate::{Core, Ports};
 
 /// See the module.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -69,18 +68,6 @@ impl Position {
 pub(crate) async fn ends(call: &Call<Ports>, group: GroupId, since: Option<i64>) -> Result<PartitionBatches, OpError> {
     let read = ReadPartition { group, offset: i64::MAX, bytes_max: 1, since, wait_ms: None, read_committed: None };
     read_partition(&*call.context.core, call.deadline, read).await
-}
-
-pub(crate) async fn read_partition(
-    core: &dyn Core,
-    deadline: Mono,
-    read: ReadPartition,
-) -> Result<PartitionBatches, OpError> {
-    let asked = core.request(Target::Leader(read.group), deadline, Request::ReadPartition(read));
-    match asked.await.map_err(failure)? {
-        Reply::PartitionBatches(read) => Ok(read),
-        _ => Err(unexpected()),
-    }
 }
 
 #[cfg(test)]

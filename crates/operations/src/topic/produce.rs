@@ -5,19 +5,18 @@ use std::collections::BTreeMap;
 use base::ErrorCode;
 use bytes::Bytes;
 use engine::{Acks, Produce, Reply, Request, Target};
-use rpc::{
-    Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, Scope, WRITE_ERRORS, human,
-};
+use ports::{Ports, failure, unexpected};
+use records::{Encoding, partition_of};
+use rpc::human::{self, count};
+use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, Scope, WRITE_ERRORS};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stream::record::encode_batch_within;
 use stream::topic::{WriteRefused, WriteRules};
 use stream::{ProducerStamp, Record};
 
-use super::records::partition_of;
-use crate::Ports;
-use crate::common::{ask_core, count, failure, random, unexpected};
-use crate::kv::{Encoding, LIMITS};
+use crate::common::{ask_core, random};
+use crate::kv::LIMITS;
 use crate::rights;
 
 /// Producer ids of calls with an Idempotency-Key begin here: those of Kafka's producers, which begin with a session of the

@@ -3,19 +3,19 @@
 use base::{ErrorCode, GroupId};
 use engine::ReadPartition;
 use futures::{StreamExt, TryStreamExt};
+use ports::{Ports, keeper};
 use query_protocol::limits::{QUERY_TIME_DEFAULT, RANKED_HITS_MAX};
 use query_protocol::{Hit, Job};
+use records::read_partition;
 use rpc::{Call, OpError};
 use stream::record::{RecordRef, uncompressed};
 use stream::{BatchError, BatchHeader, Record};
 
 use super::decoding::decode;
-use super::position::read_partition;
 use super::scan::Match;
 use super::search::{Input, Output};
-use crate::Ports;
 use crate::limits::SEARCH_PAGE_BYTES_MAX;
-use crate::sql::{dispatch, keeper};
+use crate::sql::dispatch;
 
 /// A cursor is this, and the number of hits that were shown.
 pub(super) const CURSOR_PREFIX: &str = "best_";

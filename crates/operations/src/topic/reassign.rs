@@ -1,12 +1,12 @@
 //! `topic.reassign`: moves the replicas of a partition.
 
 use metadata::{Command, Reassignment};
+use ports::{Ports, unexpected};
 use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission, Role, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
-use crate::common::{command, find_node, latest, unexpected};
+use crate::common::{command, find_node, latest};
 use crate::rights;
 
 #[derive(Deserialize, JsonSchema)]

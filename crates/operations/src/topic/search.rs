@@ -3,18 +3,20 @@
 use std::ops::Range;
 
 use base::{ErrorCode, Millis, Mono};
+use ports::{Ports, wanted_kinds};
 use query_protocol::parts::Kind;
-use rpc::{Call, Example, Limits, Method, OpError, Operation, Role, human};
+use rpc::human::{self, count};
+use rpc::{Call, Example, Limits, Method, OpError, Operation, Role};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::position::Position;
 use super::ranked;
 use super::scan::{Filter, Leaders, Match, Order, Query, locate_and_scan};
-use crate::common::{STRAGGLER_WAIT, count, is_large, time_text};
+use crate::common::{STRAGGLER_WAIT, is_large, time_text};
 use crate::limits::{SEARCH_MS_MAX, SEARCH_PREVIEW_BYTES_MAX, SEARCH_RECORDS_MAX, SEARCHES_MAX};
-use crate::sql::{dispatch, wanted_kinds};
-use crate::{Ports, Stragglers, rights};
+use crate::sql::dispatch;
+use crate::{Stragglers, rights};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

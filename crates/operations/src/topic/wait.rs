@@ -1,13 +1,15 @@
 //! `topic.wait`: follows the reassignments of a topic.
 
 use metadata::Metadata;
+use ports::Ports;
+use rpc::human::count;
 use rpc::{Call, Example, FollowUp, Guard, Method, OpError, Operation, READ_ERRORS, Role, Scope, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::common::{NodeAnswer, count, latest};
+use crate::common::{NodeAnswer, latest};
 use crate::moves::{self, Progress, State};
-use crate::{Ports, rights};
+use crate::rights;
 
 pub(super) const FLAG: FollowUp =
     FollowUp { flag: "wait", operation: "topic.wait", help: "Wait until it has moved, showing the progress" };

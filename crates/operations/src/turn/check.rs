@@ -1,10 +1,10 @@
 //! `node.can-restart`: whether the cluster can spare a node.
 
 use base::ErrorCode;
+use ports::Ports;
 use rpc::{Call, Example, Method, OpError, Operation, Scope};
 
 use super::{Clearance, Input, clear, text};
-use crate::Ports;
 
 pub(super) fn operation() -> Operation<Ports> {
     Operation::new("node.can-restart", "Check that a node can restart safely", (Method::Get, "/v1/restart-turn"), run)

@@ -1,13 +1,13 @@
 //! `node.end-turn`: gives the turn to restart back.
 
 use metadata::Command;
+use ports::{Ports, node_name};
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Input, KEY, holder, unchanged};
-use crate::Ports;
-use crate::common::{command_again, latest, node_name};
+use crate::common::{command_again, latest};
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {

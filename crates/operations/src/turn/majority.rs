@@ -6,8 +6,9 @@ use base::limits::NODE_UNREACHABLE_AFTER;
 use base::{GroupId, NodeId, ReplicaId};
 use engine::{GroupView, NodeStatus};
 use metadata::{Metadata, ReplicaRecord};
+use ports::node_name;
 
-use crate::common::{NodeAnswer, node_name, statuses};
+use crate::common::{NodeAnswer, statuses};
 use crate::group::replicas::group_name;
 use crate::node::list::best_informed;
 
@@ -136,8 +137,8 @@ mod tests {
     use futures::FutureExt;
 
     use super::*;
-    use crate::Core;
     use crate::testing::World;
+    use ports::Core;
 
     /// Whether five nodes can spare the first. Each letter of `layout` is a node's replica of the only partition: a
     /// `v`oter, a `l`earner or a `r`etired voter. `fault` happens to the third node.

@@ -10,13 +10,14 @@ mod take;
 
 use base::{Incarnation, Millis, NodeId};
 use metadata::{KeyExpect, Metadata};
-use rpc::{Call, OpError, human};
+use ports::{Ports, node_name};
+use rpc::human::{self, count};
+use rpc::{Call, OpError};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use self::majority::Survey;
-use crate::Ports;
-use crate::common::{ask_every_node, count, find_node, node_name, statuses};
+use crate::common::{ask_every_node, find_node, statuses};
 
 const KEY: &str = "muster/restart-turn";
 /// A replica is in sync if it has what was committed this long ago.

@@ -2,10 +2,10 @@
 
 use base::ErrorCode;
 use metadata::{Command, KeyLife};
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 
 use super::{Clearance, Input, KEY, clear, text, unchanged};
-use crate::Ports;
 use crate::common::{command_again, latest};
 
 pub(super) fn operation() -> Operation<Ports> {

@@ -3,100 +3,12 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use base::VmId;
 use engine::NodeStatus;
 use metadata::Metadata;
-use minicbor::{Decode, Encode};
-use rpc::{Call, human};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use ports::{DiskItem, DiskItemKind, FileUsage, Ports};
+use rpc::Call;
 
-use crate::{HostCall, Ports, rights};
-
-/// Asks a node how much space its files take.
-#[derive(Clone, Copy, Encode, Decode)]
-pub struct GetFiles {
-    /// Also measure the journal, which can have a file for each partition.
-    #[n(0)]
-    pub with_journal: bool,
-}
-
-impl HostCall for GetFiles {
-    const SERVICE: &'static str = "usage.files";
-    const IS_QUESTION: bool = true;
-    type Answer = FileUsage;
-}
-
-/// Bytes on the disk, without the holes of sparse files.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
-pub struct FileUsage {
-    /// By id, with their snapshots.
-    #[n(0)]
-    pub volumes: BTreeMap<u64, u64>,
-    #[n(1)]
-    pub vms: BTreeMap<VmId, u64>,
-    /// By digest.
-    #[n(2)]
-    pub images: BTreeMap<String, u64>,
-    #[n(3)]
-    pub journal_bytes: u64,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode, Serialize, Deserialize, JsonSchema)]
-#[cbor(index_only)]
-#[serde(rename_all = "snake_case")]
-pub enum DiskItemKind {
-    #[n(0)]
-    Topic,
-    #[n(1)]
-    Volume,
-    #[n(2)]
-    Vm,
-    #[n(3)]
-    Image,
-    /// The rest of the journal: the cluster's state, indexes, space kept ahead, and deleted records that are about to go.
-    #[n(4)]
-    Journal,
-    /// All other files on the same file system.
-    #[n(5)]
-    Other,
-}
-
-/// Something that takes space on a node's disk.
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode, Serialize, Deserialize, JsonSchema)]
-pub struct DiskItem {
-    #[n(0)]
-    pub kind: DiskItemKind,
-    /// Empty for `journal` and `other`.
-    #[n(1)]
-    pub name: String,
-    #[n(2)]
-    pub bytes: u64,
-}
-
-impl DiskItem {
-    /// Such as `topic orders`.
-    pub(crate) fn title(&self) -> String {
-        let name = human::one_line(&self.name);
-        match self.kind {
-            DiskItemKind::Topic => format!("topic {name}"),
-            DiskItemKind::Volume => format!("volume {name}"),
-            DiskItemKind::Vm => format!("VM {name}"),
-            DiskItemKind::Image => format!("image {name}"),
-            DiskItemKind::Journal => "the journal's reserve".to_owned(),
-            DiskItemKind::Other => "other files on the host".to_owned(),
-        }
-    }
-
-    pub(crate) fn is_visible(&self, call: &Call<Ports>) -> bool {
-        match self.kind {
-            DiskItemKind::Topic => rights::sees_topic(call, &self.name),
-            DiskItemKind::Vm => call.principal.sees(call.context.core.metadata().vm_owners().of(&self.name)),
-            DiskItemKind::Volume | DiskItemKind::Image => call.principal.sees(&self.name),
-            DiskItemKind::Journal | DiskItemKind::Other => true,
-        }
-    }
-}
+use crate::rights;
 
 /// Divides the `used_bytes` of a node's file system among the objects on it, largest first.
 #[must_use]
@@ -130,7 +42,11 @@ pub fn disk_contents(metadata: &Metadata, status: &NodeStatus, files: &FileUsage
     items
 }
 
-/// As `df` counts: blocks that are reserved for root are neither used nor free.
-pub(crate) fn percent(used_bytes: u64, free_bytes: u64) -> u64 {
-    used_bytes.saturating_mul(100).checked_div(used_bytes.saturating_add(free_bytes)).unwrap_or(0)
+pub(crate) fn is_visible(call: &Call<Ports>, item: &DiskItem) -> bool {
+    match item.kind {
+        DiskItemKind::Topic => rights::sees_topic(call, &item.name),
+        DiskItemKind::Vm => call.principal.sees(call.context.core.metadata().vm_owners().of(&item.name)),
+        DiskItemKind::Volume | DiskItemKind::Image => call.principal.sees(&item.name),
+        DiskItemKind::Journal | DiskItemKind::Other => true,
+    }
 }

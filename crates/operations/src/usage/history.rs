@@ -5,14 +5,13 @@ use std::collections::BTreeMap;
 use base::NodeId;
 use itertools::Itertools;
 use metadata::{HISTORY_TOPIC, Metadata};
+use ports::{GetLoad, Ports, Reading, node_name};
 use rpc::{Call, Example, Guard, Limits, Method, OpError, Operation, READ_ERRORS, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::timeline::{Period, read_rounds};
-use super::{GetLoad, Reading};
-use crate::Ports;
-use crate::common::{fan_out_deadline, find_node, node_name, notes_text, time_text};
+use crate::common::{fan_out_deadline, find_node, notes_text, time_text};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -136,7 +135,7 @@ fn totals(points: Vec<NodePoint>) -> Vec<NodePoint> {
 
 async fn of_vm(call: Call<Ports>, input: VmInput) -> Result<Chart<VmPoint>, OpError> {
     let metadata = call.context.core.metadata();
-    let vm = crate::vm::find(&metadata, &input.name)?.id.0;
+    let vm = crate::vm_lookup::find(&metadata, &input.name)?.id.0;
     let point = |time_ms, _, now: &Reading, before: Option<&Reading>| {
         Some(VmPoint {
             time_ms,

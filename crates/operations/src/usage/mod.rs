@@ -2,7 +2,6 @@
 
 pub(crate) mod disk;
 pub(crate) mod history;
-mod reading;
 #[cfg(test)]
 mod tests;
 pub(crate) mod timeline;
@@ -12,11 +11,10 @@ use std::collections::BTreeMap;
 use base::{ClusterVersion, Millis, NodeId};
 use futures::future::join_all;
 use metadata::Metadata;
+use ports::{HostCall, Ports};
 use rpc::Call;
 
-pub use self::reading::{GetLoad, Load, NodeUsage, Reading, VmReading};
 use crate::common::fan_out_deadline;
-use crate::{HostCall, Ports};
 
 /// Figures only add to an answer, so a dead node must not hold it up for long.
 const ANSWER_WITHIN: Millis = Millis(700);

@@ -6,11 +6,10 @@ use engine::{PartitionBatches, Reply, Request, RequestError, Target};
 use futures::executor::block_on;
 use futures::future::BoxFuture;
 use metadata::Metadata;
+use ports::{Core, Reading, VmReading};
 use stream::record::Record;
 
 use super::timeline::{Period, read_rounds};
-use super::{Reading, VmReading};
-use crate::Core;
 
 const HOUR_MS: i64 = 3_600_000;
 

@@ -6,13 +6,12 @@ use base::{ErrorCode, GroupId, Mono, Wall};
 use bytes::Bytes;
 use engine::ReadPartition;
 use futures::{StreamExt, TryStreamExt};
+use ports::Core;
+use records::read_partition;
 use rpc::OpError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stream::record::{Record, decode_batch};
-
-use crate::Core;
-use crate::topic::position::read_partition;
 
 const MINUTE_MS: i64 = 60_000;
 const READS_AT_ONCE: usize = 16;

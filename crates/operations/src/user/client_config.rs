@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use auth::AccessMode;
 use auth::scram::ScramMechanism;
 use metadata::UserRecord;
+use ports::{Ports, unexpected};
 use rpc::{Call, Example, Guard, Idempotency, Local, Method, OpError, Operation, Scope, WRITE_ERRORS, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -12,8 +13,7 @@ use tls::Issued;
 use tls::limits::USER_CERTIFICATE_LIFETIME;
 
 use super::client_settings::{Credential, Library, java_property, settings};
-use crate::Ports;
-use crate::common::{latest, unexpected};
+use crate::common::latest;
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
@@ -83,13 +83,13 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let mechanism =
         input.mechanism.unwrap_or(if has_password { Mechanism::ScramSha512 } else { Mechanism::Certificate });
     if call.principal.name != input.name || mechanism == Mechanism::Certificate {
-        super::require_manager(&call, &metadata, &input.name)?;
+        crate::access::credentials::require_manager(&call, &metadata, &input.name)?;
     }
     if metadata.access.mode == AccessMode::Off {
         let error = OpError::failed_precondition("logins are off");
         return Err(error.hint("run `muster access enable --trial` first: it keeps admitting clients without a login"));
     }
-    let (user, trusted) = (super::find(&metadata, &input.name)?, crate::tls::trusted_pem(&call).await?);
+    let (user, trusted) = (super::find(&metadata, &input.name)?, crate::authority::trusted_pem(&call).await?);
     let (credential, expires_ms) = match mechanism {
         Mechanism::Certificate if has_password => {
             return Err(OpError::field("mechanism", "is certificate, which takes no password"));

@@ -1,11 +1,11 @@
 //! `user.create`: creates a user with a password.
 
 use metadata::AccessChange;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Local, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
 use crate::access;
 use crate::common::latest;
 
@@ -50,12 +50,17 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, Input { name, role, password }: Input) -> Result<Output, OpError> {
     let grants = access::grants(&call, &role)?;
-    super::require_manager(&call, &*latest(&call).await?, &name)?;
-    let (roles, (record, password)) = (access::roles(&grants), super::new_password(&call, password.as_deref())?);
+    crate::access::credentials::require_manager(&call, &*latest(&call).await?, &name)?;
+    let (roles, (record, password)) =
+        (access::roles(&grants), crate::access::credentials::new_password(&call, password.as_deref())?);
     access::change_secret(&call, AccessChange::CreateUser { name: name.clone(), grants, password: record }).await?;
     Ok(Output { name, roles, password })
 }
 
 fn text(output: Output) -> String {
-    format!("the new user {}{}", super::roles_text(&output.name, &output.roles), super::password_line(output.password))
+    format!(
+        "the new user {}{}",
+        crate::access::roles_text(&output.name, &output.roles),
+        super::password_line(output.password)
+    )
 }

@@ -2,14 +2,16 @@
 
 use auth::Grant;
 use metadata::{AccessChange, Command, Metadata, UserChange};
+use ports::Ports;
 use rpc::{Call, OpError};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::require_manager;
-use crate::manifest::{Change, Kind, Planner, concise, typed};
-use crate::{Ports, access};
+use crate::access;
+use crate::access::credentials::require_manager;
+use crate::declaration::change::Change;
+use crate::declaration::{Kind, Planner, concise, typed};
 
 pub(crate) const KIND: Kind =
     Kind { list: "users", noun: "user", schema: rpc::schema_of::<Entry>, present, absent, export };

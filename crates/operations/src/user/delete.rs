@@ -1,10 +1,10 @@
 //! `user.delete`: deletes a user.
 
 use metadata::AccessChange;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 
 use super::ByName;
-use crate::Ports;
 use crate::access;
 use crate::common::{Named, latest};
 
@@ -21,7 +21,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, ByName { name }: ByName) -> Result<Named, OpError> {
-    super::require_manager(&call, &*latest(&call).await?, &name)?;
+    crate::access::credentials::require_manager(&call, &*latest(&call).await?, &name)?;
     access::change(&call, AccessChange::DeleteUser { name: name.clone() }).await?;
     Ok(Named { name })
 }

@@ -1,10 +1,10 @@
 //! `user.grant`: gives a user a role.
 
 use metadata::UserChange;
+use ports::Ports;
 use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission};
 
 use super::{ByRole, Roles};
-use crate::Ports;
 
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("user.grant", "Give a user a role", (Method::Post, "/v1/users/{name}/roles"), run)
@@ -17,7 +17,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .guard(Guard::Handler)
         .audited(&["role"])
         .positional(&["name", "role"])
-        .text(|user: Roles| super::roles_text(&user.name, &user.roles))
+        .text(|user: Roles| crate::access::roles_text(&user.name, &user.roles))
 }
 
 async fn run(call: Call<Ports>, input: ByRole) -> Result<Roles, OpError> {

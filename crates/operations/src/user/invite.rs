@@ -3,11 +3,11 @@
 use auth::scram::ScramRecord;
 use base::NodeId;
 use metadata::{AccessChange, Metadata, TokenHolder, UserChange};
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
 use crate::access;
 use crate::common::latest;
 
@@ -68,13 +68,13 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let (name, grants) = (input.name, access::grants(&call, &input.role)?);
     let expires = access::expiry::parse(&input.expires, call.clock.now().wall, auth::limits::INVITATION_LIFETIME_MAX)?;
     let metadata = latest(&call).await?;
-    super::require_manager(&call, &metadata, &name)?;
+    crate::access::credentials::require_manager(&call, &metadata, &name)?;
     access::require_enabled(&metadata)?;
     let address = input.address.unwrap_or_else(|| api_address(&metadata, call.context.core.me()));
     if address.is_empty() || !address.chars().all(|c| c.is_ascii_alphanumeric() || ".-_:[]/".contains(c)) {
         return Err(OpError::field("address", "must be HOST:PORT, such as node1.example.org:7400"));
     }
-    let fingerprint = crate::tls::ensure_authority(&call).await?.to_string();
+    let fingerprint = crate::authority::ensure_authority(&call).await?.to_string();
     if metadata.access.users.contains_key(&name) {
         for change in grants.into_iter().map(UserChange::Grant) {
             access::change(&call, AccessChange::ChangeUser { name: name.clone(), change }).await?;

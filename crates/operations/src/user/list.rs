@@ -2,21 +2,14 @@
 
 use auth::Role;
 use metadata::UserRecord;
+use ports::Ports;
 use rpc::{Call, Column, Example, Guard, Method, OpError, Operation, Permission, READ_ERRORS};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
-use crate::Ports;
 use crate::access;
-use crate::common::{age_ms, read};
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-struct Input {
-    /// Read this node's own copy, which may be behind.
-    #[serde(default)]
-    stale: bool,
-}
+use crate::common::age_ms;
+use crate::listing::ReadInput;
 
 #[derive(Serialize, JsonSchema)]
 struct Output {
@@ -50,8 +43,8 @@ pub(crate) fn operation() -> Operation<Ports> {
         .table("/users", COLUMNS, "there are no users")
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let (metadata, now) = (read(&call, input.stale).await?, call.clock.now().wall);
+async fn run(call: Call<Ports>, input: ReadInput) -> Result<Output, OpError> {
+    let (metadata, now) = (input.read(&call).await?, call.clock.now().wall);
     let valid = metadata.access.tokens.values().filter(|token| now < token.expires);
     let tokens: std::collections::BTreeSet<_> =
         valid.map(|token| (token.holder.user(), token.holder.is_invitation())).collect();

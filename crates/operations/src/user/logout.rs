@@ -1,10 +1,10 @@
 //! `user.logout`: ends all logins of a user.
 
 use metadata::{AccessChange, UserChange};
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 
 use super::ByName;
-use crate::Ports;
 use crate::access;
 use crate::common::{Named, latest};
 
@@ -19,7 +19,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, ByName { name }: ByName) -> Result<Named, OpError> {
-    super::require_manager(&call, &*latest(&call).await?, &name)?;
+    crate::access::credentials::require_manager(&call, &*latest(&call).await?, &name)?;
     access::change(&call, AccessChange::ChangeUser { name: name.clone(), change: UserChange::LogOut }).await?;
     Ok(Named { name })
 }

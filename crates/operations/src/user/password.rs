@@ -2,11 +2,11 @@
 
 use auth::Identity;
 use metadata::{AccessChange, UserChange};
+use ports::Ports;
 use rpc::{Call, Example, Guard, Idempotency, Local, Method, OpError, Operation, Scope, WRITE_ERRORS, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
 use crate::access;
 use crate::common::latest;
 
@@ -46,14 +46,14 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, Input { name, password }: Input) -> Result<Output, OpError> {
     if call.principal.name != name {
-        super::require_manager(&call, &*latest(&call).await?, &name)?;
+        crate::access::credentials::require_manager(&call, &*latest(&call).await?, &name)?;
     }
     Ok(Output { password: replace(&call, &name, password.as_deref()).await?, name })
 }
 
 /// Returns the new password if none was given.
 pub(super) async fn replace(call: &Call<Ports>, name: &str, given: Option<&str>) -> Result<Option<String>, OpError> {
-    let (record, password) = super::new_password(call, given)?;
+    let (record, password) = crate::access::credentials::new_password(call, given)?;
     let kept = if let Identity::Token(hash) = call.principal.identity { Some(hash) } else { None };
     let change = UserChange::SetPassword(record, kept);
     access::change_secret(call, AccessChange::ChangeUser { name: name.to_owned(), change }).await?;

@@ -1,10 +1,10 @@
 //! `user.revoke`: takes a role from a user.
 
 use metadata::UserChange;
+use ports::Ports;
 use rpc::{Call, Example, Guard, Idempotency, Method, OpError, Operation, Permission};
 
 use super::{ByRole, Roles};
-use crate::Ports;
 
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("user.revoke", "Take a role from a user", (Method::Delete, "/v1/users/{name}/roles"), run)
@@ -14,7 +14,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         .guard(Guard::Handler)
         .audited(&["role"])
         .positional(&["name", "role"])
-        .text(|user: Roles| super::roles_text(&user.name, &user.roles))
+        .text(|user: Roles| crate::access::roles_text(&user.name, &user.roles))
 }
 
 async fn run(call: Call<Ports>, input: ByRole) -> Result<Roles, OpError> {

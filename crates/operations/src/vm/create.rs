@@ -3,23 +3,21 @@
 use std::sync::Arc;
 
 use base::limits::VMS_MAX;
-use base::{ClusterVersion, ErrorCode, Millis, Mono};
+use base::{ClusterVersion, ErrorCode};
 use compute::{VmDesired, VmRecord};
 use futures::future::{Either, select};
 use metadata::{Command, Metadata};
+use ports::{Ports, node_name};
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::VmView;
 use super::settings::{Settings, default_options, with_flags};
-use crate::Ports;
-use crate::common::{before_deadline, command, command_again, latest, node_name};
+use crate::common::{command, command_again, latest};
 use crate::rights;
+use crate::vm_lookup::deletion_deadline;
 use crate::warned::Warned;
-
-/// How much of a call's time is kept for the creation itself, when it has to wait for a deletion.
-const CREATE_RESERVE: Millis = Millis(1_000);
 
 #[derive(Deserialize, JsonSchema)]
 struct Input {
@@ -73,8 +71,8 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Warned<VmView>, OpError>
     options.policy.owner = input.owner;
     let warnings = input.settings.open_clone_warning(&metadata, None).into_iter().collect();
     let mut spec = input.settings.create(&metadata, options)?;
-    super::roles::require_all(&call, &spec)?;
-    crate::app::claims::authorize_entrance_ports(&call, None, &spec)?;
+    crate::rights::require_vm_roles(&call, &spec)?;
+    crate::rights::authorize_entrance_ports(&call, None, &spec)?;
     if let Some(reason) = metadata.too_early(ClusterVersion::V3) {
         // Older nodes cannot store options, so only the default ones are accepted, and are left out of the command.
         if spec.options != Some(default_options()) {
@@ -98,13 +96,8 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Warned<VmView>, OpError>
     let created = command(&call, Command::CreateVm { name: name.clone(), spec }).await;
     let hint = format!("`muster vm inspect {name}` shows it; choose another name for a new one");
     let (_, metadata) = created.map_err(|error| error.hint_if(ErrorCode::AlreadyExists, hint))?;
-    let vm = super::find(&metadata, &name)?;
+    let vm = crate::vm_lookup::find(&metadata, &name)?;
     Ok(Warned { result: super::current_view(&call, &metadata, vm).await, warnings })
-}
-
-/// The time at which a call stops waiting for the deletion of a VM, so that it can still do its own work.
-pub(crate) fn deletion_deadline(call: &Call<Ports>) -> Mono {
-    before_deadline(call, CREATE_RESERVE)
 }
 
 /// Waits until no VM of that name is being deleted, and returns the cluster's state at that point.
@@ -156,8 +149,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::Core;
     use crate::testing::World;
+    use ports::Core;
 
     fn console(world: &World) -> base::TopicId {
         Core::metadata(world).topics["vm.web.console"].topic_id

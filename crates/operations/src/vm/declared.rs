@@ -3,14 +3,15 @@
 use base::ErrorCode;
 use compute::{ImageKind, ImageRef, VmDesired, VmPhase, VmRecord, VmSpec};
 use metadata::{Command, ImageRecord, Metadata};
+use ports::Ports;
 use rpc::{Call, OpError, Role, require};
 use serde_json::{Value, json};
 
 use super::entry::{SENSITIVE, comparable, describe, hidden, key_of};
 use super::settings::{Settings, default_memory_mib, default_options, default_spec};
 use super::update::{stay_on, unset};
-use crate::Ports;
-use crate::manifest::{Change, HIDDEN, Kind, Planner, concise, items, typed};
+use crate::declaration::change::Change;
+use crate::declaration::{HIDDEN, Kind, Planner, concise, items, typed};
 
 pub(crate) const KIND: Kind = Kind { list: "vms", noun: "vm", schema, present, absent, export };
 
@@ -74,7 +75,7 @@ fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Res
         planner.rehearse(Command::StartVm { name: change.name.clone() })?;
         change.step("vm.start", json!({ "name": change.name }));
     }
-    change.compare(&before, &compared(&planner.state, super::find(&planner.state, &change.name)?));
+    change.compare(&before, &compared(&planner.state, crate::vm_lookup::find(&planner.state, &change.name)?));
     change.hide(&SENSITIVE);
     Ok(())
 }
@@ -141,13 +142,13 @@ fn create(planner: &mut Planner<'_>, change: &mut Change, input: Value) -> Resul
     let settings: Settings = typed(&input)?;
     settings.authorize(planner.call, &planner.state)?;
     let spec = settings.create(&planner.state, default_options())?;
-    super::roles::require_all(planner.call, &spec)?;
+    crate::rights::require_vm_roles(planner.call, &spec)?;
     change.step("vm.create", input);
     planner.rehearse(Command::CreateVm { name: change.name.clone(), spec })
 }
 
 fn update(planner: &mut Planner<'_>, change: &mut Change, entry: &Value, mut input: Value) -> Result<(), OpError> {
-    let vm = super::find(&planner.state, &change.name)?.clone();
+    let vm = crate::vm_lookup::find(&planner.state, &change.name)?.clone();
     if vm.spec.owner().is_some() {
         return Err(OpError::new(ErrorCode::AlreadyExists, "a temporary VM has this name, and ends with its lease"));
     }
@@ -158,14 +159,14 @@ fn update(planner: &mut Planner<'_>, change: &mut Change, entry: &Value, mut inp
     if same_image && comparable(describe(&planner.state, &spec)) == comparable(before) {
         return Ok(());
     }
-    super::roles::require_all(planner.call, &spec)?;
+    crate::rights::require_vm_roles(planner.call, &spec)?;
     let stay_on = stay_on(&planner.state, &vm, &spec)?;
     change.data_loss = (vm.spec.keeps_root() && !spec.keeps_root()).then(|| ROOT_LOST.into());
     change.step("vm.update", input);
     planner.rehearse(Command::UpdateVm { vm: vm.id, revision: vm.revision(), spec, stay_on }).map_err(|error| {
         OpError { message: error.message.replace("add `--unset keep-root`", "remove `keep_root`"), ..error }
     })?;
-    let phase = super::find(&planner.state, &vm.name)?.phase;
+    let phase = crate::vm_lookup::find(&planner.state, &vm.name)?.phase;
     if phase != vm.phase && phase != VmPhase::Stopped {
         let more = change.note.take().map(|note| format!("; {note}")).unwrap_or_default();
         change.note = Some(format!("it is restarted{more}"));

@@ -1,12 +1,12 @@
 //! `vm.delete`: deletes a virtual machine and its disk, but not its console.
 
 use metadata::Command;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::ByName;
-use crate::Ports;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {

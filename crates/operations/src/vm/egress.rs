@@ -2,31 +2,15 @@
 
 use std::net::Ipv4Addr;
 
-use base::VmId;
 use compute::{EgressHosts, EgressRule, VmPhase, VmRecord, is_closed_to_guests};
 use metadata::Metadata;
-use minicbor::{Decode, Encode};
+use ports::{AwaitEgress, Ports, node_name};
 use rpc::{Call, OpError};
 
-use crate::common::{fan_out_deadline, node_name};
-use crate::{HostCall, Ports};
+use crate::common::fan_out_deadline;
 
 /// VMs have their addresses from here on.
 const VM_ADDRESS_FIRST: Ipv4Addr = Ipv4Addr::new(240, 0, 0, 0);
-
-/// Asks a node whether the network of a guest has the egress rules of this revision. The node waits for a few seconds.
-#[derive(Encode, Decode)]
-pub struct AwaitEgress {
-    #[n(0)]
-    pub vm: VmId,
-    #[n(1)]
-    pub revision: u64,
-}
-
-impl HostCall for AwaitEgress {
-    const SERVICE: &'static str = "network.egress";
-    type Answer = bool;
-}
 
 /// Waits until the guest of an updated VM has its new rules, and otherwise returns a warning.
 pub(super) async fn confirm(call: &Call<Ports>, before: &VmRecord) -> Option<String> {

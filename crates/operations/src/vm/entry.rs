@@ -2,13 +2,13 @@
 
 use compute::{GuestFile, VmOptions, VmSpec};
 use metadata::Metadata;
+use ports::node_name;
 use serde_json::{Value, json};
 
 use super::program::variable_name;
 use super::settings::default_options;
 use super::settings_view::SettingsView;
-use crate::common::node_name;
-use crate::manifest::{HIDDEN, concise, exact_size, exact_time, items};
+use crate::declaration::{HIDDEN, concise, exact_size, exact_time, items};
 
 /// The fields whose values may be secrets.
 pub(crate) const SENSITIVE: [&str; 3] = ["env", "files", "cloud_init"];
@@ -48,7 +48,7 @@ pub(crate) fn describe(metadata: &Metadata, spec: &VmSpec) -> Value {
 }
 
 fn file(file: &GuestFile) -> Value {
-    let (content, encoding) = match crate::plain_text(&file.content) {
+    let (content, encoding) = match records::plain_text(&file.content) {
         Some(text) => (text.to_owned(), None),
         None => (data_encoding::BASE64.encode(&file.content), Some("base64")),
     };

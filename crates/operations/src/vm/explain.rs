@@ -1,12 +1,12 @@
 //! `vm.explain`: why a virtual machine runs where it does, or nowhere.
 
 use compute::{Host, Placement, place};
+use ports::Ports;
 use rpc::{Call, Column, Example, Method, OpError, Operation, READ_ERRORS, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{ByName, VmView};
-use crate::Ports;
 use crate::common::{ask_every_node, latest};
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -49,7 +49,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
     let metadata = latest(&call).await?;
-    let vm = super::find(&metadata, &input.name)?;
+    let vm = crate::vm_lookup::find(&metadata, &input.name)?;
     let answers = ask_every_node(&call, &metadata).await;
     let status = |node| answers.iter().find(|it| it.record.member.node == node)?.answer.as_ref().ok();
     let mut hosts = metadata.vm_hosts(Some(vm.id), |node| status(node).is_some());
@@ -72,7 +72,7 @@ async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
         Verdict { node: host.name.clone(), verdict: verdict.into(), reason, free_mib, needed_mib, reserve_mib }
     };
     Ok(Output {
-        vm: super::view(&call, &metadata, vm, &super::SilentNodes::from_answers(&answers)),
+        vm: super::view(&call, &metadata, vm, &crate::silent_nodes::SilentNodes::from_answers(&answers)),
         nodes: hosts.iter().map(judge).collect(),
     })
 }

@@ -1,11 +1,11 @@
 //! `vm.history`: what happened to a virtual machine, from the cluster's events.
 
 use base::Millis;
+use ports::Ports;
 use rpc::{Call, Example, Limits, Method, OpError, Operation, READ_ERRORS, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
 use crate::common::{latest, time_text};
 use crate::limits::{SEARCH_PREVIEW_BYTES_MAX, SEARCH_RECORDS_MAX, SEARCHES_MAX};
 use crate::topic::scan::{Filter, Leaders, Match, Order, Query, scan};
@@ -86,7 +86,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let mut changes: Vec<_> = page.matches.into_iter().filter_map(decode).collect();
     // Earlier VMs may have had the same name.
     let id = vm.map(|vm| vm.id.0).or(changes.first().map(|newest| newest.vm_id));
-    let id = id.ok_or_else(|| super::missing(&metadata, &input.name))?;
+    let id = id.ok_or_else(|| crate::vm_lookup::missing(&metadata, &input.name))?;
     changes.retain(|change| change.vm_id == id);
     Ok(Output { changes, more: page.remaining.values().any(|offsets| !offsets.is_empty()) })
 }

@@ -1,24 +1,21 @@
 //! `vm.inspect`: everything the cluster knows about one virtual machine.
 
+use ports::{Confinement, Ports};
 use rpc::{Call, Cell, Column, Example, Human, Method, OpError, Operation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::VmView;
-use super::confinement::{self, Confinement};
 use super::settings_view::SettingsView;
-use crate::Ports;
-use crate::common::read;
+use super::{VmView, confinement};
+use crate::listing::ReadInput;
 
 #[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
 struct Input {
     /// The VM.
     #[schemars(length(min = 1, max = 63))]
     name: String,
-    /// Answer from this node's copy of the state, without asking the leader.
-    #[serde(default)]
-    stale: bool,
+    #[serde(flatten)]
+    state: ReadInput,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -103,8 +100,8 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let metadata = read(&call, input.stale).await?;
-    let vm = super::find(&metadata, &input.name)?;
+    let metadata = input.state.read(&call).await?;
+    let vm = crate::vm_lookup::find(&metadata, &input.name)?;
     let settings = vm.spec.options.as_deref().cloned().map(SettingsView::new);
     let (host, host_error) =
         confinement::ask(&call, vm).await.map_or_else(|error| (None, Some(error.message)), |host| (host, None));

@@ -1,25 +1,12 @@
 //! `vm.list`: all virtual machines.
 
+use ports::Ports;
 use rpc::{Call, Column, Example, Guard, Method, OpError, Operation};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::VmView;
-use crate::Ports;
-use crate::common::{keys_after, page, read};
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-struct Input {
-    /// Only VMs whose names come after this one: the `next` of the answer before.
-    after: Option<String>,
-    /// How many VMs to return at most.
-    #[schemars(range(min = 1))]
-    limit: Option<u32>,
-    /// Answer from this node's copy of the state, without asking the leader.
-    #[serde(default)]
-    stale: bool,
-}
+use crate::listing::ListInput;
 
 #[derive(Serialize, JsonSchema)]
 struct Output {
@@ -51,17 +38,15 @@ pub(crate) fn operation() -> Operation<Ports> {
         .table("/vms", COLUMNS, "no VMs; create one with `muster vm create NAME`")
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let metadata = read(&call, input.stale).await?;
+async fn run(call: Call<Ports>, input: ListInput) -> Result<Output, OpError> {
+    let metadata = input.read(&call).await?;
     let hosts = metadata.vms.values().filter_map(compute::VmRecord::reporting_node).collect();
-    let silent = super::SilentNodes::among(&call, hosts).await;
+    let silent = crate::silent_nodes::SilentNodes::among(&call, hosts).await;
     let owners = metadata.vm_owners();
-    let visible =
-        metadata.vm_names.range(keys_after(input.after)).filter(|(name, _)| call.principal.sees(owners.of(name)));
-    let vms = visible.filter_map(|(_, id)| metadata.vms.get(id));
-    let size =
-        |vm: &VmView| 1_024 + vm.reason.len() + vm.exit_reason.as_ref().map_or(0, String::len) + vm.placement.len();
-    let views = vms.map(|vm| super::view(&call, &metadata, vm, &silent));
-    let (vms, next) = page(views, input.limit, size, |last| last.name.clone());
+    let (vms, next) = input.page(
+        metadata.vm_names.range(input.range()),
+        |name| call.principal.sees(owners.of(name)),
+        |_, id| Some(super::view(&call, &metadata, metadata.vms.get(id)?, &silent)),
+    );
     Ok(Output { vms, next })
 }

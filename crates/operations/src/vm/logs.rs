@@ -1,12 +1,10 @@
 //! `vm.logs`: shows the console of a virtual machine. It is read from a topic, so the VM or its node may be gone.
 
 use futures::StreamExt;
+use ports::{ConsoleFrom, ConsoleLine, Ports, failure};
 use rpc::{Call, Example, Limits, Method, OpError, Operation, READ_ERRORS, Scope, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
-
-use crate::common::failure;
-use crate::{ConsoleFrom, ConsoleLine, Ports};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -53,7 +51,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<ConsoleLine>, OpEr
             return Err(error.hint(format!("see `muster job logs {} {}`", of.job, of.run)));
         }
         if !metadata.topics.contains_key(&topic) {
-            return Err(super::missing(&metadata, &input.name));
+            return Err(crate::vm_lookup::missing(&metadata, &input.name));
         }
     }
     let from = input.tail.map_or(ConsoleFrom::Start, ConsoleFrom::Tail);

@@ -1,14 +1,12 @@
 //! `vm.metrics`: what a virtual machine uses of its host.
 
-use base::VmId;
-use minicbor::{Decode, Encode};
+use ports::{GetVmSamples, Ports, VmSample, failure};
 use rpc::{Call, Example, Method, OpError, Operation, READ_ERRORS, Scope, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::common::{failure, fan_out_deadline, time_text};
+use crate::common::{fan_out_deadline, time_text};
 use crate::limits::VM_SAMPLES_MAX;
-use crate::{HostCall, Ports};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -27,40 +25,6 @@ struct Output {
     samples: Vec<VmSample>,
 }
 
-/// Asks a host for the last samples of one of its VMs.
-#[derive(Encode, Decode)]
-pub struct GetVmSamples {
-    #[n(0)]
-    pub vm: VmId,
-    #[n(1)]
-    pub tail: u32,
-}
-
-impl HostCall for GetVmSamples {
-    const SERVICE: &'static str = "vm.samples";
-    type Answer = Vec<VmSample>;
-}
-
-/// What a VM and its hypervisor have used since the sample before.
-#[derive(Clone, Copy, PartialEq, Debug, Encode, Decode, Serialize, Deserialize, JsonSchema)]
-pub struct VmSample {
-    /// Milliseconds since 1970.
-    #[n(0)]
-    pub time_ms: i64,
-    /// 100 is one core of the host.
-    #[n(1)]
-    pub cpu_percent: f64,
-    /// Resident memory on the host.
-    #[n(2)]
-    pub memory_bytes: u64,
-    /// Read from the host's disks; null if the host does not tell.
-    #[n(3)]
-    pub read_bytes_per_s: Option<u64>,
-    /// Written to them.
-    #[n(4)]
-    pub written_bytes_per_s: Option<u64>,
-}
-
 pub(crate) fn operation() -> Operation<Ports> {
     let route = (Method::Get, "/v1/vms/{name}/metrics");
     Operation::new("vm.metrics", "Show the CPU, memory and disk use of a virtual machine", route, run)
@@ -72,13 +36,13 @@ pub(crate) fn operation() -> Operation<Ports> {
         .positional_names(&["name"])
         .scope(Scope::Owner)
         .errors(READ_ERRORS)
-        .errors(crate::guest::ERRORS)
+        .errors(crate::vm_lookup::GUEST_ERRORS)
         .short(&[("tail", 'n')])
         .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let (node, vm) = crate::guest::locate(&call, &input.name).await?;
+    let (node, vm) = crate::vm_lookup::locate(&call, &input.name).await?;
     let request = GetVmSamples { vm, tail: input.tail.unwrap_or(12) };
     Ok(Output { samples: call.context.hosts.call(node, fan_out_deadline(&call), request).await.map_err(failure)? })
 }

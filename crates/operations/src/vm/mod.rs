@@ -3,14 +3,15 @@
 use base::ErrorCode;
 use compute::{Fencing, VmRecord};
 use metadata::Metadata;
+use ports::{Ports, node_name};
 use rpc::{Call, OpError, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use self::phase::ReportedPhase;
-pub(crate) use self::silence::SilentNodes;
-use crate::Ports;
-use crate::common::{age_ms, node_name};
+use crate::common::age_ms;
+use crate::silent_nodes::SilentNodes;
+use crate::vm_lookup::missing;
 
 pub(crate) mod confinement;
 pub(crate) mod create;
@@ -34,14 +35,13 @@ pub(crate) mod rollback;
 mod service_tests;
 pub(crate) mod settings;
 pub(crate) mod settings_view;
-mod silence;
 pub(crate) mod start;
 pub(crate) mod stop;
 mod suspend;
 pub(crate) mod update;
 pub(crate) mod wait;
 
-pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
+pub(crate) fn operations() -> Vec<rpc::Operation<ports::Ports>> {
     vec![
         create::operation(),
         delete::operation(),
@@ -173,25 +173,6 @@ pub(crate) fn view(call: &Call<Ports>, metadata: &Metadata, vm: &VmRecord, silen
         age_ms: age_ms(call, vm.created),
         phase_ms: age_ms(call, vm.changed),
     }
-}
-
-/// The VM of that name.
-pub(crate) fn find<'a>(metadata: &'a Metadata, name: &str) -> Result<&'a VmRecord, OpError> {
-    metadata.vm(name).ok_or_else(|| missing(metadata, name))
-}
-
-/// There is no such VM.
-pub(crate) fn missing(metadata: &Metadata, name: &str) -> OpError {
-    let error = OpError::not_found(format!("there is no VM {name:?}"));
-    if metadata.jobs.contains_key(name) {
-        return error.hint(format!("it is a job; `muster job inspect {name}` lists its VMs"));
-    }
-    if metadata.apps.contains_key(name) {
-        return error.hint(format!(
-            "it is an app; `muster app inspect {name}` lists its VMs, and `muster app` has commands for all of them"
-        ));
-    }
-    error.hint("`muster vm list` shows all VMs").suggest(name, metadata.vm_names.keys().map(String::as_str))
 }
 
 /// Applies a command to one VM and returns the VM afterwards, or `None` if it is gone.

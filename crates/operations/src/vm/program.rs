@@ -2,12 +2,13 @@
 
 use compute::{GuestFile, HealthCheck, Program, SecretUse};
 use metadata::limits::VM_SECRETS_MAX;
+use records::Encoding;
 use rpc::OpError;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::settings::{must_be, set};
-use crate::kv::{Encoding, bytes_of};
+use crate::kv::bytes_of;
 
 /// Of one argument or variable: Linux's `MAX_ARG_STRLEN`, without the closing zero.
 const WORD_BYTES_MAX: usize = (128 << 10) - 1;
@@ -187,8 +188,8 @@ fn split_file(text: &str) -> (&str, Option<&str>) {
 fn add_secret(secrets: &mut Vec<SecretUse>, text: &str) -> Result<(), OpError> {
     let (variable, name) = split_secret(text);
     let (name, file) = split_file(name);
-    crate::secret::check_name("secret", name)?;
-    file.map_or(Ok(()), |file| crate::secret::check_name("secret", file))?;
+    crate::common::check_secret_name("secret", name)?;
+    file.map_or(Ok(()), |file| crate::common::check_secret_name("secret", file))?;
     if variable.is_some_and(|variable| variable.is_empty() || file.is_some() || variable.contains(char::is_control)) {
         return Err(OpError::field("secret", "must be NAME or VARIABLE=NAME"));
     }

@@ -1,10 +1,10 @@
 //! `vm.restart`: powers a virtual machine off and on.
 
 use metadata::Command;
+use ports::Ports;
 use rpc::{Call, Example, FollowUp, Idempotency, Method, OpError, Operation, Permission, human};
 
 use super::{ByName, VmView};
-use crate::Ports;
 
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new(
@@ -23,5 +23,5 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: ByName) -> Result<VmView, OpError> {
     let changed = super::change(&call, &input.name, Command::RestartVm { name: input.name.clone() }).await?;
-    changed.ok_or_else(|| super::missing(&call.context.core.metadata(), &input.name))
+    changed.ok_or_else(|| crate::vm_lookup::missing(&call.context.core.metadata(), &input.name))
 }

@@ -1,10 +1,8 @@
 //! The roles with which a VM uses its cluster.
 
 use auth::Grant;
-use compute::VmSpec;
-use rpc::{Call, OpError};
+use rpc::OpError;
 
-use crate::Ports;
 use crate::common::not_valid;
 
 /// Lets a VM connect, with only the rights that ACLs give it.
@@ -29,17 +27,4 @@ pub(super) fn texts(roles: Option<&[Grant]>) -> Vec<String> {
         Some([]) => vec![NONE.to_owned()],
         roles => roles.into_iter().flatten().map(ToString::to_string).collect(),
     }
-}
-
-/// A caller who decides what runs in a VM can use its roles, and so must already have them.
-pub(crate) fn require_all(call: &Call<Ports>, spec: &VmSpec) -> Result<(), OpError> {
-    if let Some((_, manager)) = spec.manager() {
-        rpc::require(&call.principal, rpc::Role::Operator, manager)?;
-    }
-    for grant in spec.roles().unwrap_or_default() {
-        rpc::require(&call.principal, grant.role, &grant.prefix).map_err(|error| {
-            error.hint(format!("to create, change or enter a VM with the role {grant}, you need that role yourself"))
-        })?;
-    }
-    Ok(())
 }

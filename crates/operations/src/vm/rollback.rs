@@ -2,11 +2,11 @@
 
 use base::{ClusterVersion, ErrorCode};
 use compute::VmSpec;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Role, require};
 
 use super::ByName;
 use super::update::{Output, WAIT, replace_spec, text};
-use crate::Ports;
 use crate::common::latest;
 
 pub(crate) fn operation() -> Operation<Ports> {
@@ -25,7 +25,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, ByName { name }: ByName) -> Result<Output, OpError> {
     let metadata = latest(&call).await?;
-    let vm = super::find(&metadata, &name)?;
+    let vm = crate::vm_lookup::find(&metadata, &name)?;
     if let Some(reason) = metadata.too_early(ClusterVersion::V4) {
         return Err(OpError::new(ErrorCode::UnsupportedVersion, reason));
     }

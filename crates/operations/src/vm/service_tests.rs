@@ -5,9 +5,9 @@ use std::sync::Arc;
 use base::{Millis, NodeId};
 use compute::{VmRecord, VmReport, VmReportEvent};
 use metadata::{Command, CommandResult};
+use ports::Core;
 use serde_json::{Value, json};
 
-use crate::Core;
 use crate::testing::{Mood, World};
 
 /// Three hosts of 2048 MiB, the first two in zone `a`, and `web` running on the first.

@@ -6,13 +6,13 @@ use base::limits::VM_CPUS_EMULATED_MAX;
 use compute::limits::VM_SETTINGS_BYTES_MAX;
 use compute::{ImageKind, Network, Restart, VmOptions, VmSpec};
 use metadata::Metadata;
+use ports::Ports;
 use rpc::{FollowUp, Local, OpError, Operation, Role};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::program::ProgramSettings;
 use super::references;
-use crate::Ports;
 use crate::common::find_node;
 
 const MINIMAL_MEMORY_MIB: u64 = 128;
@@ -137,7 +137,7 @@ pub(crate) fn default_memory_mib(spec: &VmSpec) -> u64 {
 
 impl Settings {
     /// Whoever controls a VM can read its image, volumes and secrets, so naming them requires a role for each.
-    pub fn authorize(&self, call: &rpc::Call<crate::Ports>, metadata: &Metadata) -> Result<(), OpError> {
+    pub fn authorize(&self, call: &rpc::Call<ports::Ports>, metadata: &Metadata) -> Result<(), OpError> {
         let volumes = self.volume.iter().flatten().filter_map(|mount| mount.split(':').next());
         volumes
             .chain(self.program.secrets())

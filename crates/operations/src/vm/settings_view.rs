@@ -3,12 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use compute::{HealthCheck, Restart, VmOptions, VolumeMount};
+use compute::{Restart, VmOptions, VolumeMount};
 use rpc::human::{bytes, duration};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::program::variable_name;
+use crate::image::health_check;
 
 /// Named as in `vm.create`; null or empty where the default applies.
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -91,11 +92,6 @@ impl SettingsView {
             owner: policy.owner,
         }
     }
-}
-
-pub(crate) fn health_check(check: &HealthCheck) -> String {
-    let [interval, timeout, start] = [check.interval_ms, check.timeout_ms, check.start_period_ms].map(duration);
-    format!("{} (every {interval}, timeout {timeout}, {} retries, start period {start})", check.command, check.retries)
 }
 
 /// As a shell would need it.

@@ -1,10 +1,10 @@
 //! `vm.start`: starts a stopped or failed virtual machine.
 
 use metadata::Command;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 
 use super::{ByName, VmView};
-use crate::Ports;
 
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("vm.start", "Start a stopped or failed virtual machine", (Method::Post, "/v1/vms/{name}/start"), run)
@@ -17,5 +17,5 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: ByName) -> Result<VmView, OpError> {
     let changed = super::change(&call, &input.name, Command::StartVm { name: input.name.clone() }).await?;
-    changed.ok_or_else(|| super::missing(&call.context.core.metadata(), &input.name))
+    changed.ok_or_else(|| crate::vm_lookup::missing(&call.context.core.metadata(), &input.name))
 }

@@ -1,10 +1,10 @@
 //! `vm.stop`: powers off a virtual machine.
 
 use metadata::Command;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 
 use super::{ByName, VmView};
-use crate::Ports;
 
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("vm.stop", "Stop a virtual machine", (Method::Post, "/v1/vms/{name}/stop"), run)
@@ -17,5 +17,5 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: ByName) -> Result<VmView, OpError> {
     let changed = super::change(&call, &input.name, Command::StopVm { name: input.name.clone() }).await?;
-    changed.ok_or_else(|| super::missing(&call.context.core.metadata(), &input.name))
+    changed.ok_or_else(|| crate::vm_lookup::missing(&call.context.core.metadata(), &input.name))
 }

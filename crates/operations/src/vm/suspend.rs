@@ -1,10 +1,10 @@
 //! `vm.suspend` and `vm.resume`: stop a virtual machine with its memory saved, and continue it.
 
 use metadata::Command;
+use ports::Ports;
 use rpc::{Call, Example, FollowUp, Idempotency, Method, OpError, Operation, Permission, Typed};
 
 use super::{ByName, VmView};
-use crate::Ports;
 use crate::common::latest;
 use crate::template::save::{Progress, save, text};
 
@@ -32,17 +32,17 @@ pub(super) fn resume() -> Operation<Ports> {
 
 async fn run_suspend(call: Call<Ports>, input: ByName) -> Result<Typed<Progress>, OpError> {
     let metadata = latest(&call).await?;
-    save(call, &metadata, super::find(&metadata, &input.name)?, None)
+    save(call, &metadata, crate::vm_lookup::find(&metadata, &input.name)?, None)
 }
 
 async fn run_resume(call: Call<Ports>, ByName { name }: ByName) -> Result<VmView, OpError> {
     let metadata = latest(&call).await?;
-    let vm = super::find(&metadata, &name)?;
+    let vm = crate::vm_lookup::find(&metadata, &name)?;
     if vm.suspended().is_none() && vm.phase != compute::VmPhase::Running {
         return Err(OpError::failed_precondition(format!("VM {name} is not suspended"))
             .hint(format!("`muster vm start {name}` boots it")));
     }
     super::change(&call, &name, Command::StartVm { name: name.clone() })
         .await?
-        .ok_or_else(|| super::missing(&metadata, &name))
+        .ok_or_else(|| crate::vm_lookup::missing(&metadata, &name))
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 use base::{ClusterVersion, NodeId};
 use compute::{Placement, VmRecord, VmSpec, place};
 use metadata::{Command, Metadata};
+use ports::Ports;
 use rpc::{Call, Example, FollowUp, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,6 @@ use serde::{Deserialize, Serialize};
 use super::VmView;
 use super::program::variable_name;
 use super::settings::{Settings, default_options, must_be, with_flags};
-use crate::Ports;
 use crate::common::latest;
 use crate::warned::Warned;
 
@@ -70,7 +70,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = latest(&call).await?;
     input.settings.authorize(&call, &metadata)?;
-    let vm = super::find(&metadata, &input.name)?;
+    let vm = crate::vm_lookup::find(&metadata, &input.name)?;
     let mut spec = vm.spec.clone();
     let mut removed = input.unset.iter().filter(|setting| !input.settings.replaces(setting));
     removed.try_for_each(|setting| unset(&mut spec, setting))?;
@@ -95,13 +95,13 @@ pub(super) async fn replace_spec(
     if spec == vm.spec {
         return Ok(Output { changed: false, vm: super::current_view(call, metadata, vm).await, warnings: Vec::new() });
     }
-    super::roles::require_all(call, &spec)?;
-    crate::app::claims::authorize_entrance_ports(call, Some(&vm.spec), &spec)?;
+    crate::rights::require_vm_roles(call, &spec)?;
+    crate::rights::authorize_entrance_ports(call, Some(&vm.spec), &spec)?;
     let stay_on = stay_on(metadata, vm, &spec)?;
     let update = Command::UpdateVm { vm: vm.id, revision: vm.revision(), spec, stay_on };
     let updated = super::change(call, &vm.name, update).await?;
     let warnings = super::egress::confirm(call, vm).await.into_iter().collect();
-    Ok(Output { changed: true, vm: updated.ok_or_else(|| super::missing(metadata, &vm.name))?, warnings })
+    Ok(Output { changed: true, vm: updated.ok_or_else(|| crate::vm_lookup::missing(metadata, &vm.name))?, warnings })
 }
 
 /// Its node, if the new settings fit there. Refuses to stop a VM for settings that fit nowhere.

@@ -8,12 +8,12 @@ use compute::{StartId, UNCLEAN_SHUTDOWN, VmPhase, VmRecord};
 use futures::StreamExt;
 use futures::future::{Either, select};
 use metadata::Metadata;
+use ports::Ports;
 use rpc::{Call, Example, Limits, Method, OpError, Operation, READ_ERRORS, Scope, Typed, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{UNKNOWN, VmView};
-use crate::Ports;
 use crate::common::latest;
 
 /// Between two looks at a VM whose node is unreachable. Its return changes nothing in the tables.
@@ -103,7 +103,7 @@ struct Waiting {
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Step>, OpError> {
     let metadata = latest(&call).await?;
     if input.until != Until::Gone {
-        super::find(&metadata, &input.name)?;
+        crate::vm_lookup::find(&metadata, &input.name)?;
     }
     let began = call.clock.now().mono;
     let original = metadata.vm(&input.name).cloned();

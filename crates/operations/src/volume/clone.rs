@@ -1,12 +1,12 @@
 //! `volume.clone`: creates a volume as a copy of another.
 
 use compute::VolumeChange;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Typed};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::task::{self, Step, Task};
-use crate::Ports;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

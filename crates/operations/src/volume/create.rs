@@ -4,14 +4,13 @@ use base::NodeId;
 use compute::VolumeChange;
 use futures::future::join_all;
 use metadata::Metadata;
+use ports::{Ports, VolumeSpace};
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::VolumeView;
-use super::calls::VolumeSpace;
 use super::task::Task;
-use crate::Ports;
 use crate::common::{fan_out_deadline, find_node, latest};
 
 #[derive(Deserialize, JsonSchema)]

@@ -3,14 +3,15 @@
 use base::NodeId;
 use compute::{VolumeChange, VolumeRecord};
 use metadata::{Command, Metadata};
+use ports::{Ports, node_name};
 use rpc::{Call, OpError, Role, require};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::Ports;
-use crate::common::{find_node, node_name};
-use crate::manifest::{Change, Kind, Planner, concise, exact_size, items, name_of, typed};
+use crate::common::find_node;
+use crate::declaration::change::Change;
+use crate::declaration::{Kind, Planner, concise, exact_size, items, name_of, typed};
 
 pub(crate) const KIND: Kind =
     Kind { list: "volumes", noun: "volume", schema: rpc::schema_of::<Entry>, present, absent, export };

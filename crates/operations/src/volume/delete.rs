@@ -1,11 +1,11 @@
 //! `volume.delete`: deletes a volume and its snapshots.
 
 use compute::VolumeChange;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 
 use super::ByName;
 use super::task::Task;
-use crate::Ports;
 use crate::common::Named;
 
 pub(crate) fn operation() -> Operation<Ports> {

@@ -1,11 +1,11 @@
 //! `volume.delete-snapshot`: deletes one snapshot.
 
 use compute::VolumeChange;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 
 use super::BySnapshot;
 use super::task::Task;
-use crate::Ports;
 
 pub(crate) fn operation() -> Operation<Ports> {
     let route = (Method::Delete, "/v1/volumes/{name}/snapshots/{snapshot}");

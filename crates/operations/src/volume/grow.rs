@@ -1,13 +1,13 @@
 //! `volume.grow`: makes a volume larger.
 
 use compute::VolumeChange;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::VolumeView;
 use super::task::Task;
-use crate::Ports;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

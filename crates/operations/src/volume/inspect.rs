@@ -1,12 +1,11 @@
 //! `volume.inspect`: one volume, with its snapshots and files.
 
+use ports::{Ports, VolumeFiles};
 use rpc::{Call, Cell, Column, Example, Method, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::calls::VolumeFiles;
 use super::{ByName, VolumeView};
-use crate::Ports;
 use crate::common::{age_ms, fan_out_deadline, latest};
 
 #[derive(Serialize, Deserialize, JsonSchema)]

@@ -1,25 +1,12 @@
 //! `volume.list`: all volumes.
 
+use ports::Ports;
 use rpc::{Call, Cell, Column, Example, Guard, Method, OpError, Operation};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::VolumeView;
-use crate::Ports;
-use crate::common::{keys_after, page, read};
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-struct Input {
-    /// Only volumes whose names come after this one: the `next` of the answer before.
-    after: Option<String>,
-    /// How many volumes to return at most.
-    #[schemars(range(min = 1))]
-    limit: Option<u32>,
-    /// Answer from this node's copy of the state, without asking the leader.
-    #[serde(default)]
-    stale: bool,
-}
+use crate::listing::ListInput;
 
 #[derive(Serialize, JsonSchema)]
 struct Output {
@@ -60,19 +47,20 @@ pub(crate) fn operation() -> Operation<Ports> {
         .table("/volumes", COLUMNS, empty)
 }
 
-async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
-    let metadata = read(&call, input.stale).await?;
+async fn run(call: Call<Ports>, input: ListInput) -> Result<Output, OpError> {
+    let metadata = input.read(&call).await?;
     let nodes: std::collections::BTreeSet<_> = metadata.volumes.values().map(|volume| volume.node).collect();
     let files =
-        crate::usage::ask(&call, &metadata, Vec::from_iter(nodes.clone()), crate::GetFiles { with_journal: false });
+        crate::usage::ask(&call, &metadata, Vec::from_iter(nodes.clone()), ports::GetFiles { with_journal: false });
     let (silent, files) = futures::join!(super::SilentNodes::among(&call, nodes), files);
-    let visible = metadata.volumes.range(keys_after(input.after)).filter(|(name, _)| call.principal.sees(name));
-    let all = visible.map(|(_, volume)| super::current_view(&call, &metadata, volume, &silent));
-    let (volumes, next) =
-        page(all, input.limit, |volume| 350 + volume.reason.len() + 66 * volume.vms.len(), |last| last.name.clone());
     let listed = |volume: VolumeView| {
         let files = files.get(&metadata.volumes[&volume.name].node);
         ListedVolume { used_bytes: files.and_then(|files| files.volumes.get(&volume.id).copied()), volume }
     };
-    Ok(Output { volumes: volumes.into_iter().map(listed).collect(), next })
+    let (volumes, next) = input.page(
+        metadata.volumes.range(input.range()),
+        |name| call.principal.sees(name),
+        |_, volume| Some(listed(super::current_view(&call, &metadata, volume, &silent))),
+    );
+    Ok(Output { volumes, next })
 }

@@ -1,6 +1,5 @@
 //! Volumes: disks that outlive VMs.
 
-pub(crate) mod calls;
 pub(crate) mod clone;
 pub(crate) mod create;
 pub(crate) mod declared;
@@ -19,15 +18,15 @@ pub(crate) mod wait;
 use compute::{VmDesired, VolumeRecord};
 use futures::future::{Either, select};
 use metadata::Metadata;
+use ports::{Ports, node_name};
 use rpc::{Call, OpError, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Ports;
-use crate::common::{age_ms, latest, node_name};
-use crate::vm::SilentNodes;
+use crate::common::{age_ms, latest};
+use crate::silent_nodes::SilentNodes;
 
-pub(crate) fn operations() -> Vec<rpc::Operation<crate::Ports>> {
+pub(crate) fn operations() -> Vec<rpc::Operation<ports::Ports>> {
     vec![
         clone::operation(),
         create::operation(),
@@ -138,7 +137,7 @@ pub(crate) fn find<'a>(metadata: &'a Metadata, name: &str) -> Result<&'a VolumeR
 /// Waits for VMs with this volume that are being deleted: people use it again right after `vm delete`.
 pub(crate) async fn outwait_deleted_vms(call: &Call<Ports>, name: &str) -> Result<(), OpError> {
     let mut metadata = latest(call).await?;
-    let give_up = crate::vm::create::deletion_deadline(call);
+    let give_up = crate::vm_lookup::deletion_deadline(call);
     let Some(id) = metadata.volumes.get(name).map(|volume| volume.id) else { return Ok(()) };
     while metadata.volume_users(id).any(|(vm, _)| vm.desired == VmDesired::Deleted) {
         match select(call.clock.sleep_until(give_up), call.context.core.metadata_after(metadata.applied)).await {

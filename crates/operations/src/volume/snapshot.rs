@@ -1,11 +1,11 @@
 //! `volume.snapshot`: keeps a copy of what a volume holds.
 
 use compute::VolumeChange;
+use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Typed};
 
 use super::BySnapshot;
 use super::task::{self, Step, Task};
-use crate::Ports;
 
 pub(crate) fn operation() -> Operation<Ports> {
     let route = (Method::Post, "/v1/volumes/{name}/snapshots");

@@ -7,14 +7,13 @@ use compute::VolumeChange;
 use futures::StreamExt;
 use futures::future::{Either, select};
 use metadata::{Command, CommandResult, Metadata};
+use ports::{Ports, VolumeProgress, node_name, unexpected};
 use rpc::{Call, OpError, Typed, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::VolumeView;
-use super::calls::VolumeProgress;
-use crate::Ports;
-use crate::common::{before_deadline, command, node_name, unexpected};
+use crate::common::{before_deadline, command};
 
 /// Between two reports of progress.
 const STEP: Millis = Millis(2_000);

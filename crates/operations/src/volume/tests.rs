@@ -5,9 +5,9 @@ use std::sync::Arc;
 use base::{ErrorCode, NodeId};
 use compute::VolumeChange;
 use metadata::{Command, CommandResult, Metadata};
+use ports::Core;
 use serde_json::{Value, json};
 
-use crate::Core;
 use crate::testing::World;
 
 fn ask(world: &World, name: &str, change: VolumeChange) -> Result<u64, String> {

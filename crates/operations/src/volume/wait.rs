@@ -1,10 +1,10 @@
 //! `volume.wait`: follows the change of a volume that is in progress.
 
+use ports::Ports;
 use rpc::{Call, Example, Method, OpError, Operation, Scope, Typed, WRITE_ERRORS};
 
 use super::ByName;
 use super::task::{self, Step, Task};
-use crate::Ports;
 use crate::common::latest;
 
 pub(crate) fn operation() -> Operation<Ports> {

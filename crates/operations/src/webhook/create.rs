@@ -1,15 +1,14 @@
 //! `webhook.create`: has events sent to a URL.
 
 use metadata::{Command, EVENTS, WEBHOOK_URL_PURPOSE, WebhookChange, WebhookFormat, WebhookTarget, is_event_of};
+use ports::{Ports, failure};
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use url::Url;
 
 use super::Format;
-use crate::Ports;
-use crate::common::{command, failure};
-use crate::secret::check_name;
+use crate::common::{check_secret_name, command};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -55,9 +54,9 @@ pub(super) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let Input { name, url, event: events, signing_secret, bearer_secret, format } = input;
-    check_name("name", &name)?;
+    check_secret_name("name", &name)?;
     for (field, secret) in [("signing_secret", &signing_secret), ("bearer_secret", &bearer_secret)] {
-        secret.iter().try_for_each(|secret| check_name(field, secret))?;
+        secret.iter().try_for_each(|secret| check_secret_name(field, secret))?;
     }
     events.iter().try_for_each(|selector| check_event(selector))?;
     let url =

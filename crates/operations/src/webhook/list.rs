@@ -1,11 +1,11 @@
 //! `webhook.list`: the webhooks, and whether their events arrive.
 
+use ports::Ports;
 use rpc::{Call, Column, Example, Method, NoInput, OpError, Operation, Permission};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::Format;
-use crate::Ports;
 use crate::common::{age_ms, latest};
 
 #[derive(Serialize, JsonSchema)]

@@ -15,6 +15,6 @@ enum Format {
     Text,
 }
 
-pub(crate) fn operations() -> [rpc::Operation<crate::Ports>; 3] {
+pub(crate) fn operations() -> [rpc::Operation<ports::Ports>; 3] {
     [create::operation(), delete::operation(), list::operation()]
 }

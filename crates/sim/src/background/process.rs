@@ -13,8 +13,8 @@ use futures::future::{BoxFuture, pending};
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use metadata::Metadata;
-use operations::{Core, GetHealth, HealthReport, Random};
 use parking_lot::Mutex;
+use ports::{Core, GetHealth, HealthReport, Random};
 use rpc::Clock;
 use workers::{AuditBacklog, ConsoleLines, Context, Failure, Images, Services, Stream, Workers};
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use auth::Sealed;
 use beam::{Config, Cookie, NodeName, Tls};
 use metadata::{BeamSettings, BeamTls};
-use operations::BEAM_SECRET;
+use ports::BEAM_SECRET;
 
 use super::Attachments;
 use crate::Result;

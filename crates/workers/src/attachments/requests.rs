@@ -9,8 +9,8 @@ use base::simulation::{Plant, planted};
 use base::{ErrorCode, Millis, NodeId};
 use futures::{FutureExt, StreamExt};
 use metadata::limits::BEAM_OUTCOMES_KEPT;
-use operations::{AskHolder, BeamOutcome, BeamRequest, HostCall, ProbeCluster, TraceOnHolder};
 use parking_lot::Mutex;
+use ports::{AskHolder, BeamOutcome, BeamRequest, HostCall, ProbeCluster, TraceOnHolder};
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::OnceCell;
@@ -98,7 +98,7 @@ impl Attachments {
 
     async fn forward_trace(&self, request: &[u8], writer: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
         let accept = async {
-            let TraceOnHolder(ask) = operations::decode_message(request)?;
+            let TraceOnHolder(ask) = ports::decode_message(request)?;
             self.accept(&ask).await
         };
         match accept.await {

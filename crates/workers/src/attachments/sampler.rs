@@ -54,7 +54,7 @@ impl Attachments {
             *holding.latest.lock() = Some(LatestSample { cluster: holding.name.clone(), time, sample: sample.clone() });
             // The tracker does not see a sample that is dropped, so lasting changes are reported later.
             let Ok(slot) = findings.try_reserve() else { continue };
-            let nodes = operations::known_nodes(&sample);
+            let nodes = ports::known_nodes(&sample);
             let events = events::to_publish(tracker.observe(&sample), self.context.metadata().cluster_version);
             sequence += 1;
             let mut report = None;
@@ -62,7 +62,7 @@ impl Attachments {
                 known_nodes.clone_from(&nodes);
                 report = Some(BeamChange::Report { epoch: holding.epoch, sequence, nodes, events });
             }
-            slot.send(Findings { report, record: operations::sample_record(&holding.name, time, &sample) });
+            slot.send(Findings { report, record: records::sample_record(&holding.name, time, &sample) });
         }
     }
 
@@ -71,7 +71,7 @@ impl Attachments {
         let group = self.context.only_partition(&samples_topic(&holding.name)).ok()?;
         let deadline = self.context.deadline(REQUEST_DEADLINE_DEFAULT);
         let read = || async {
-            let last = operations::sample_at(&*self.context.core, group, Wall(i64::MAX), deadline).await;
+            let last = records::sample_at(&*self.context.core, group, Wall(i64::MAX), deadline).await;
             last.map_err(|error| Failure::new(error.code, error.message))
         };
         let retry = RETRY.for_at_most(REQUEST_DEADLINE_DEFAULT);

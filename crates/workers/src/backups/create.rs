@@ -11,7 +11,7 @@ use base::{ErrorCode, Millis};
 use compute::ImageRef;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use metadata::{Metadata, OwnTopic, TopicRecord};
-use operations::{BackupOptions, BackupStep, StoreAccess};
+use ports::{BackupOptions, BackupStep, StoreAccess};
 use stream::topic::Compaction;
 
 use super::contents::{Contents, SavedFile, SavedPartition, SavedTopic};

@@ -5,7 +5,7 @@ use std::future::pending;
 use base::{ClusterVersion, ErrorCode};
 use futures::FutureExt;
 use metadata::{BackupChange, BackupJobKind, BackupOutcome};
-use operations::BackupStep;
+use ports::BackupStep;
 use rpc::human::shorten;
 
 use super::progress::Progress;

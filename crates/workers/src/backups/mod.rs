@@ -24,7 +24,7 @@ use std::sync::Arc;
 use base::{ErrorCode, GroupId, Millis, NodeId};
 use engine::{Reply, Request, Target};
 use metadata::{BackupChange, Command, CommandResult, Metadata};
-use operations::{HostCall, RunBackup};
+use ports::{HostCall, RunBackup};
 
 use crate::ports::Ports;
 use crate::retry::Retry;

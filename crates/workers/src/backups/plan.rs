@@ -7,7 +7,7 @@ use compute::app::{AppRecord, AppSpec};
 use compute::job::{JobRecord, JobSpec};
 use compute::{ImageRef, VmDesired, VmRecord, VmSpec, VolumeRecord};
 use metadata::{ImageRecord, Metadata};
-use operations::{RestoreOptions, Restored};
+use ports::{RestoreOptions, Restored};
 
 use super::contents::{Contents, SavedFile, SavedTopic};
 use crate::{Failure, Result};

@@ -1,8 +1,8 @@
 //! The progress of long work, and its cancellation.
 
 use base::ErrorCode;
-use operations::BackupStep;
 use parking_lot::Mutex;
+use ports::BackupStep;
 use tokio_util::sync::CancellationToken;
 
 use crate::{Failure, Result};

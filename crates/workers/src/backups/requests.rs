@@ -8,7 +8,7 @@ use backup::{Repository, S3Options, Store, Summary};
 use base::{ErrorCode, Millis};
 use futures::FutureExt;
 use metadata::BackupJobKind;
-use operations::{BackupAction, BackupRequest, BackupStep, BackupView, RunBackup, StoreAccess};
+use ports::{BackupAction, BackupRequest, BackupStep, BackupView, RunBackup, StoreAccess};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::Backups;

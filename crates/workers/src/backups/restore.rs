@@ -7,7 +7,7 @@ use backup::{Repository, Summary};
 use base::{ErrorCode, TopicId};
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use metadata::{BackupChange, BackupJobKind, Command, ImageChange, Metadata, RestorePart};
-use operations::{BackupStep, RestoreOptions, Restored};
+use ports::{BackupStep, RestoreOptions, Restored};
 use stream::topic::{Retention, is_throttle};
 
 use super::contents::Contents;

@@ -5,7 +5,7 @@ use backup::{ChunkId, Repository, Writer};
 use base::ErrorCode;
 use base::limits::{KV_VALUE_BYTES_MAX, REQUEST_DEADLINE_DEFAULT};
 use metadata::{BackupChange, Metadata, RestorePart};
-use operations::sealed_purpose;
+use ports::sealed_purpose;
 
 use super::Backups;
 use super::progress::Progress;

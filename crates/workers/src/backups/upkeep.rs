@@ -6,7 +6,7 @@ use base::{ErrorCode, GroupId, Millis};
 use compute::VolumeChange;
 use futures::future::join;
 use metadata::{BACKUP_STORE_PURPOSE, BackupChange, BackupJob, BackupJobKind, BackupOutcome, Command, Metadata};
-use operations::{BackupOptions, BackupStep, StoreAccess};
+use ports::{BackupOptions, BackupStep, StoreAccess};
 
 use super::create::Creation;
 use super::progress::Progress;

@@ -2,7 +2,7 @@
 
 use backup::{Damage, Repository};
 use base::ErrorCode;
-use operations::BackupStep;
+use ports::BackupStep;
 
 use super::contents::Contents;
 use super::progress::Progress;

@@ -10,7 +10,7 @@ use futures::FutureExt;
 use guest_protocol::limits::CHUNK_BYTES_MAX;
 use guest_protocol::{Action, Answer, Chunk, Process};
 use metadata::{CommandResult, JobChange, RunRequest};
-use operations::{GuestCommand, Hosts};
+use ports::{GuestCommand, Hosts};
 use stream::Record;
 use stream::topic::Compaction;
 

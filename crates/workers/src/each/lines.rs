@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use compute::job::Each;
 use data_encoding::BASE64;
-use operations::outputs::RecordView;
+use records::RecordView;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use stream::Record;

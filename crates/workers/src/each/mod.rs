@@ -221,7 +221,7 @@ impl Processor<'_> {
             let number = record
                 .key
                 .as_ref()
-                .map_or(self.assignment.partition, |key| operations::partition_of(key, partitions.len()));
+                .map_or(self.assignment.partition, |key| records::partition_of(key, partitions.len()));
             routed.entry(partitions[number as usize % partitions.len()]).or_default().push(record);
         }
         Ok(routed)

@@ -95,9 +95,7 @@ impl Source {
         let mut bytes = 0;
         for batch in &read.batches {
             let header = BatchHeader::parse(batch)?;
-            for record in
-                operations::visible_records(&read, &header, batch)?.into_iter().filter(|(at, _)| *at >= offset)
-            {
+            for record in records::visible_records(&read, &header, batch)?.into_iter().filter(|(at, _)| *at >= offset) {
                 bytes += record.1.size();
                 self.unread.push_back(record);
             }

@@ -7,7 +7,7 @@ use base::{ErrorCode, Millis, NodeId};
 use compute::ImageRef;
 use metadata::ImageChange;
 use minicbor::{Decode, Encode};
-use operations::{HostCall, Hosts};
+use ports::{HostCall, Hosts};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::Images;

@@ -41,7 +41,7 @@ impl<'a> Answers<'a> {
         Ok(match question {
             Question::Tables => Answer::Tables {
                 topics: self.readable_topics().map(str::to_owned).collect(),
-                system: operations::sql::system_table_names().map(str::to_owned).collect(),
+                system: ports::system_table_names().map(str::to_owned).collect(),
             },
             Question::Topic { name, partition } => Answer::Topic(self.topic(name, partition).await?),
             Question::Read { group, offset, bytes_max } => {
@@ -111,7 +111,7 @@ impl<'a> Answers<'a> {
                 .hint("`show tables` lists the tables")
                 .suggest(&name, self.readable_topics())
         })?;
-        let kinds: Vec<_> = operations::sql::wanted_kinds(record).collect();
+        let kinds: Vec<_> = ports::wanted_kinds(record).collect();
         // The query is right without the files.
         let mut stored = self.queries.engine.parts().await.unwrap_or_default();
         let number = |group: &GroupId| self.metadata.partitions[group].partition;

@@ -29,7 +29,7 @@ async fn ask(context: &Context, read: ReadPartition) -> Result<(PartitionBatches
         .ok_or_else(|| Failure::new(ErrorCode::NotFound, "the topic was deleted"))?;
     let found = found
         .map_err(|failure| failure.during(&format!("read partition {} of {}", partition.partition, partition.topic)))?;
-    let extent = operations::sql::extent_of(&metadata, read.group, &found);
+    let extent = records::extent_of(&metadata, read.group, &found);
     Ok((found, extent.ok_or_else(|| Failure::new(ErrorCode::UnsupportedVersion, "a node is too old for queries"))?))
 }
 

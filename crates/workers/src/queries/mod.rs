@@ -14,9 +14,8 @@ use auth::{Identity, Principal};
 use base::{ErrorCode, GroupId, Millis, NodeId};
 use futures::channel::mpsc;
 use futures::{FutureExt, SinkExt, StreamExt};
-use operations::HostCall;
-use operations::sql::RunQuery;
 use parking_lot::Mutex;
+use ports::{HostCall, RunQuery};
 use query_protocol::limits::{
     FRAME_BYTES_MAX, QUERIES_RUNNING_MAX, QUERY_STALL_MAX, QUERY_WAIT_MAX, SHORT_QUERIES_RUNNING_MAX,
     SHORT_QUERY_TIME_MAX,
@@ -118,7 +117,7 @@ impl Queries {
     }
 
     async fn run_request(&self, request: &[u8], mut outputs: mpsc::Sender<String>) -> Result<String> {
-        let RunQuery { job, user, grants, time_ms } = operations::decode_message(request)?;
+        let RunQuery { job, user, grants, time_ms } = ports::decode_message(request)?;
         let job = serde_json::from_str(&job)
             .map_err(|_| Failure::new(ErrorCode::UnsupportedVersion, "this node does not know such a query"))?;
         // The node that took the call ends it if the login is revoked.

@@ -9,13 +9,12 @@ use auth::Principal;
 use base::{ErrorCode, GroupId, Millis, Mono};
 use futures::StreamExt;
 use metadata::Metadata;
-use operations::sql::{GetQueryFiles, QueryFiles, keeper, wanted_kinds};
+use ports::{GetQueryFiles, QueryFiles, keeper, wanted_kinds};
 use query_protocol::limits::{PART_BUILD_TIME_MAX, PARTS_BUILT_FREE_BYTES_MIN, PARTS_KEPT_FREE_BYTES_MIN};
 use query_protocol::parts::{Extent, Kind, Part, Piece, cover, next_build};
 use query_protocol::{Job, Output};
 
 use super::{Parts, Queries, log};
-
 use crate::{Failure, Result};
 
 /// A part whose first records were deleted stays for so many intervals. Retention would otherwise keep it being rebuilt.

@@ -18,8 +18,8 @@ use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt, TryStreamExt, once, try_unfold};
 use futures::{FutureExt, TryFutureExt};
 use minicbor::Encode;
-use operations::{HostCall, Hosts};
 use parking_lot::{Mutex, RwLock};
+use ports::{HostCall, Hosts};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use self::relay::Question;
@@ -92,7 +92,7 @@ impl Services {
         self.serve(C::SERVICE, move |_, mut stream| {
             let handler = handler.clone();
             async move {
-                let answer = match operations::decode_message(&read_frame(&mut stream).await?) {
+                let answer = match ports::decode_message(&read_frame(&mut stream).await?) {
                     Ok(call) => handler(call).await,
                     Err(error) => Err(error),
                 };

@@ -19,7 +19,7 @@ use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
-use operations::decode_message;
+use ports::decode_message;
 use tokio::io::AsyncWriteExt;
 
 use super::{Services, Stream, read_frame, unreachable, write_frame};

@@ -11,8 +11,8 @@ use futures::future::{BoxFuture, join_all, pending, poll_fn, ready};
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use metadata::Metadata;
-use operations::{GetMetrics, Hosts};
 use parking_lot::Mutex;
+use ports::{GetMetrics, Hosts};
 
 use crate::testing::TestNode;
 use crate::{Context, Services, Stream};
@@ -78,7 +78,7 @@ impl crate::ports::Node for Member {
     fn spawn_blocking(&self, _: Box<dyn FnOnce() + Send>) {}
 }
 
-impl operations::Core for Member {
+impl ports::Core for Member {
     fn me(&self) -> NodeId {
         NodeId(self.0)
     }

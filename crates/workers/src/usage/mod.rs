@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use base::{ClusterVersion, Millis};
 use metadata::{Command, HISTORY_TOPIC};
-use operations::{GetLoad, Load, Reading};
 use parking_lot::Mutex;
+use ports::{GetLoad, Load, Reading};
 use stream::record::Record;
 
 use self::trend::DiskTrend;

@@ -16,16 +16,16 @@ use guestnet::protocol::{self, Connect, Egress, Guard, Payload, ToDaemon, ToShim
 use guestnet::queue::{self, Budget};
 use metadata::Metadata;
 use minicbor::{Decode, Encode};
-use operations::AwaitEgress;
 use parking_lot::Mutex;
+use ports::AwaitEgress;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::sync::{Semaphore, watch};
+use workers::{Services, Stream};
 
 use crate::apps::Balancer;
 use crate::handle::NodeHandle;
 use crate::tunnels::splice;
 use crate::vms::host::VmHost;
-use workers::{Services, Stream};
 
 const SERVICE: &str = "network.packets";
 /// Between attempts to reach a shim or a node.

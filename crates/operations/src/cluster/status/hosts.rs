@@ -2,54 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use base::{ClusterVersion, Mono, NodeId};
-use futures::future::{join_all, join4};
+use base::{ClusterVersion, NodeId};
+use futures::future::join_all;
 use metadata::Metadata;
-use minicbor::{Decode, Encode};
+use ports::{AccessReport, CertificateReport, GetHostReports, HealthReport, HostReports, Load, Ports};
 use rpc::Call;
 
 use crate::common::{NodeAnswer, fan_out_deadline, statuses};
-use crate::{
-    AccessReport, CertificateReport, GetAccessReport, GetCertificate, GetHealth, GetLoad, HealthReport, HostCall,
-    Hosts, Load, Ports,
-};
-
-/// Asks a node for all its reports at once. In a large cluster, relaying a question costs more than answering it.
-#[derive(Encode, Decode)]
-pub struct GetHostReports;
-
-impl HostCall for GetHostReports {
-    const SERVICE: &'static str = "status/reports";
-    const IS_QUESTION: bool = true;
-    type Answer = HostReports;
-}
-
-/// A report is missing if it came late, or the node's release does not have it.
-#[derive(Default, Encode, Decode)]
-pub struct HostReports {
-    #[n(0)]
-    access: Option<AccessReport>,
-    #[n(1)]
-    certificate: Option<CertificateReport>,
-    #[n(2)]
-    health: Option<HealthReport>,
-    #[n(3)]
-    load: Option<Load>,
-}
-
-impl HostReports {
-    /// Asks for each report in a call of its own, as released nodes expect.
-    pub async fn collect(hosts: &(dyn Hosts + 'static), node: NodeId, deadline: Mono) -> HostReports {
-        let (access, certificate, health, load) = join4(
-            hosts.call(node, deadline, GetAccessReport { applied: 0 }),
-            hosts.call(node, deadline, GetCertificate),
-            hosts.call(node, deadline, GetHealth),
-            hosts.call(node, deadline, GetLoad),
-        )
-        .await;
-        HostReports { access: access.ok(), certificate: certificate.ok(), health: health.ok(), load: load.ok() }
-    }
-}
 
 /// The reports of all hosts, by kind.
 #[derive(Default)]

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use itertools::Itertools;
-use rpc::{Column, human};
+use rpc::Column;
+use rpc::human::{self, count};
 
 use super::{Output, TopicStatus};
 use crate::cluster::version;
-use crate::common::{count, some_names};
+use crate::common::some_names;
 use crate::node::list::{CPU_USED, DISK_USED, MEMORY_USED, NodeView};
 
 /// Rows of one kind that the human form shows, so that everything fits one screen.

@@ -1,14 +1,14 @@
 //! Which records a search wants, and how much of them it shows.
 
 use bytes::Bytes;
+use records::{DecodedRecord, RecordView};
 use regex::bytes::{Regex, RegexBuilder};
 use rpc::OpError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stream::Record;
 
-use crate::topic::decoding::{DecodedRecord, json_of};
-use crate::topic::records::RecordView;
+use crate::topic::decoding::json_of;
 
 /// What a header costs in an answer, apart from its name and value.
 const HEADER_OVERHEAD_BYTES: usize = 32;

@@ -14,16 +14,16 @@ use base::{ErrorCode, GroupId, Millis, Mono};
 use engine::{PartitionBatches, ReadPartition};
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
+use partition::PartitionScan;
+use ports::Ports;
+use records::{DecodedRecord, read_partition};
 use rpc::{Call, OpError};
 use stream::record::Record;
 
-pub(crate) use filter::{Filter, Match};
-use partition::PartitionScan;
-
-use super::decoding::{DecodedRecord, decode};
-use super::position::read_partition;
-use crate::Ports;
+use super::decoding::decode;
 use crate::limits::SEARCH_PAGE_BYTES_MAX;
+
+pub(crate) use filter::{Filter, Match};
 
 const READ_BYTES: u32 = 1 << 20;
 const READS_AT_ONCE: usize = 32;

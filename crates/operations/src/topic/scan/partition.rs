@@ -8,11 +8,11 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use engine::PartitionBatches;
+use records::visible_records;
 use stream::{BatchError, BatchHeader};
 
 use super::{Match, Order, Query, READ_BYTES};
 use crate::topic::decoding::decoded_at_once;
-use crate::topic::records::visible_records;
 
 pub(super) struct PartitionScan<'a> {
     query: &'a Query,

@@ -6,7 +6,7 @@ use compute::{Policy, Restart, VmOptions, VmSpec};
 use futures::FutureExt;
 use metadata::balancing::{Choice, NotConnected, ReplicaSearch};
 use metadata::{AppChange, Command, Metadata, NodeLifecycle};
-use operations::Core;
+use ports::Core;
 use workers::ports::Node;
 
 use super::Client;

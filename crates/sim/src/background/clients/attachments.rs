@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base::Millis;
 use metadata::{BeamChange, BeamSettings, Command};
-use operations::{AskHolder, BeamRequest, Core, Hosts};
+use ports::{AskHolder, BeamRequest, Core, Hosts};
 use rpc::Clock;
 
 use super::{Client, running_members};

@@ -7,7 +7,7 @@ use engine::{Reply, Request, RequestError};
 use futures::future::{Either, select};
 use futures::{FutureExt, StreamExt};
 use metadata::{BackupChange, BackupSchedule, Command, CoordinatorKind, ImageChange, TopicRecord};
-use operations::{
+use ports::{
     BackupAction, BackupOptions, BackupRequest, BackupStep, Hosts, RestoreOptions, Restored, RunBackup, StoreAccess,
 };
 

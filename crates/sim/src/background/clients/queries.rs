@@ -3,8 +3,7 @@
 use base::ClusterVersion;
 use futures::StreamExt;
 use metadata::{Command, Metadata, TopicRecord};
-use operations::Hosts;
-use operations::sql::{RunQuery, keeper, wanted_kinds};
+use ports::{Hosts, RunQuery, keeper, wanted_kinds};
 use query_protocol::{Job, Output, Summary};
 use stream::topic::QUERY_COLUMNS;
 

@@ -51,7 +51,7 @@ impl Client {
         {
             for batch in &found.batches {
                 let header = BatchHeader::parse(batch).expect("the log is sound");
-                let visible = operations::visible_records(&found, &header, batch).expect("the log is sound");
+                let visible = records::visible_records(&found, &header, batch).expect("the log is sound");
                 records
                     .extend(visible.into_iter().filter(|(offset, _)| *offset >= read.offset).map(|(_, record)| record));
                 read.offset = read.offset.max(header.last_offset() + 1);

@@ -10,7 +10,7 @@ use base::{ErrorCode, NodeId};
 use beam::{NodeName, NodeSample, Sample, Silent, TraceOptions};
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
-use operations::{BeamOutcome, BeamRequest};
+use ports::{BeamOutcome, BeamRequest};
 use workers::ports::{Erlang, ErlangCluster};
 
 use crate::background::outside::Shared;

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use base::{ErrorCode, Millis};
-use operations::Reading;
+use ports::Reading;
 use workers::{Failure, Result};
 
 use crate::background::outside::Shared;

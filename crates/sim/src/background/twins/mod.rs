@@ -13,7 +13,7 @@ mod store;
 
 use std::sync::Arc;
 
-use operations::Core;
+use ports::Core;
 use workers::ports::Ports;
 
 pub use self::erlang::ErlangNodes;

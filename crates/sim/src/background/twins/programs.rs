@@ -3,7 +3,7 @@
 use compute::VmPhase;
 use engine::RequestError;
 use guest_protocol::{Action, Answer, Chunk};
-use operations::GuestCommand;
+use ports::GuestCommand;
 
 use crate::background::outside::Shared;
 

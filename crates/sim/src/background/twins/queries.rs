@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use base::{GroupId, Millis, NodeId};
 use futures::FutureExt;
-use operations::Core;
+use ports::Core;
 use query_protocol::parts::{Kind, Part, cover};
 use query_protocol::{
     Answer, FromEngine, Job, Objects, Output, Partition, Question, Reply, Start, Summary, frame_head,

@@ -10,7 +10,7 @@ use engine::RequestError;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use metadata::{ClusterKey, KeyCopies};
-use operations::{Core, Vault};
+use ports::{Core, Vault};
 use workers::Failure;
 
 use crate::background::process::Port;

@@ -73,7 +73,7 @@ impl OwnTopics {
     /// # Errors
     /// If the record is no reading, or the history has it already.
     pub fn sample_written(&mut self, record: Record) -> Result<(), String> {
-        let reading: operations::Reading =
+        let reading: ports::Reading =
             serde_json::from_slice(&record.value.unwrap_or_default()).map_err(|error| error.to_string())?;
         let is_new = self.sampled.entry(record.key.unwrap_or_default()).or_default().insert(reading.uptime_ms);
         is_new.then_some(()).ok_or_else(|| format!("{reading:?} is there twice"))

@@ -1,0 +1,161 @@
+//! A place in a Compose file. Its text has the variables filled in.
+
+use serde_json::Value;
+use textfiles::yaml::{Content, Node};
+
+use super::variables::Variables;
+
+pub(crate) type Result<T> = std::result::Result<T, Problem>;
+
+/// A refusal or a note. It quotes no value of a variable, which may be a secret.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Debug, thiserror::Error)]
+#[error("line {line}: `{path}` {text}")]
+pub(crate) struct Problem {
+    line: usize,
+    path: String,
+    text: String,
+}
+
+#[derive(Clone)]
+pub(crate) struct Field<'a> {
+    node: &'a Node,
+    path: String,
+    pub variables: &'a Variables,
+}
+
+impl<'a> Field<'a> {
+    pub fn root(node: &'a Node, variables: &'a Variables) -> Field<'a> {
+        Field { node, path: String::new(), variables }
+    }
+
+    pub fn line(&self) -> usize {
+        self.node.line
+    }
+
+    /// `text` continues a sentence that begins with the key.
+    pub fn problem(&self, text: impl ToString) -> Problem {
+        Problem {
+            line: self.line(),
+            path: rpc::human::shorten(self.path.trim_start_matches('.'), 120),
+            text: text.to_string(),
+        }
+    }
+
+    fn child(&self, key: &str, node: &'a Node) -> Field<'a> {
+        Field { node, path: format!("{}.{key}", self.path), variables: self.variables }
+    }
+
+    pub fn is_map(&self) -> bool {
+        matches!(*self.node.content, Content::Map(_))
+    }
+
+    pub fn is_list(&self) -> bool {
+        matches!(*self.node.content, Content::List(_))
+    }
+
+    fn is_null(&self) -> bool {
+        matches!(*self.node.content, Content::Null)
+    }
+
+    /// Also a key without a value.
+    pub fn entry(&self, key: &str) -> Option<Field<'a>> {
+        let Content::Map(fields) = &*self.node.content else { return None };
+        Some(self.child(key, fields.get(key)?))
+    }
+
+    /// The value at a path of keys such as `deploy.replicas`.
+    pub fn get(&self, path: &str) -> Option<Field<'a>> {
+        path.split('.').try_fold(self.clone(), |field, key| field.entry(key)).filter(|field| !field.is_null())
+    }
+
+    pub fn require(&self, key: &str) -> Result<Field<'a>> {
+        self.get(key).ok_or_else(|| self.problem(format!("needs `{key}`")))
+    }
+
+    pub fn text(&self) -> Result<String> {
+        let Content::Text(text) = &*self.node.content else { return Err(self.problem("must be text")) };
+        self.variables.expand(text).map_err(|error| self.problem(error))
+    }
+
+    pub fn text_at(&self, path: &str) -> Result<Option<String>> {
+        self.get(path).map(|field| field.text()).transpose()
+    }
+
+    pub fn flag_at(&self, path: &str, default: bool) -> Result<bool> {
+        let Some(field) = self.get(path) else { return Ok(default) };
+        match field.text()?.to_lowercase().as_str() {
+            "true" | "yes" | "on" => Ok(true),
+            "false" | "no" | "off" => Ok(false),
+            _ => Err(field.problem("must be true or false")),
+        }
+    }
+
+    pub fn entries(&self) -> Result<Vec<(String, Field<'a>)>> {
+        match &*self.node.content {
+            Content::Map(fields) => Ok(fields.iter().map(|(key, node)| (key.clone(), self.child(key, node))).collect()),
+            Content::Null => Ok(Vec::new()),
+            _ => Err(self.problem("must be `KEY: VALUE` pairs")),
+        }
+    }
+
+    /// The items of a list, or the one value that stands in its place.
+    pub fn items(&self) -> Vec<Field<'a>> {
+        match &*self.node.content {
+            Content::List(items) => items.iter().map(|node| Field { node, ..self.clone() }).collect(),
+            _ => vec![self.clone()],
+        }
+    }
+
+    pub fn items_at(&self, path: &str) -> Vec<Field<'a>> {
+        self.get(path).map(|field| field.items()).unwrap_or_default()
+    }
+
+    pub fn texts_at(&self, path: &str) -> Result<Vec<String>> {
+        self.items_at(path).iter().map(Field::text).collect()
+    }
+
+    /// A list of names, or a mapping from names to their options.
+    pub fn named_at(&self, path: &str) -> Result<Vec<(String, Field<'a>)>> {
+        match self.get(path) {
+            Some(field) if field.is_map() => field.entries(),
+            _ => self.items_at(path).into_iter().map(|item| Ok((item.text()?, item))).collect(),
+        }
+    }
+
+    /// A list of `NAME[=VALUE]`, or a mapping.
+    pub fn pairs(&self) -> Result<Vec<(String, Option<String>)>> {
+        if self.is_map() {
+            return self
+                .entries()?
+                .into_iter()
+                .map(|(name, value)| Ok((name, (!value.is_null()).then(|| value.text()).transpose()?)))
+                .collect();
+        }
+        let split = |text: String| match text.split_once('=') {
+            Some((name, value)) => (name.to_owned(), Some(value.to_owned())),
+            None => (text, None),
+        };
+        self.items().iter().map(|item| item.text().map(split)).collect()
+    }
+
+    /// A list, or text that is split as a shell would do it.
+    pub fn words(&self) -> Result<Vec<String>> {
+        if self.is_list() {
+            return self.items().iter().map(Field::text).collect();
+        }
+        // Compose knows no comments here. YAML has no zero bytes, so one can stand in for `#`.
+        let words =
+            shlex::split(&self.text()?.replace('#', "\0")).ok_or_else(|| self.problem("lacks a closing quote"))?;
+        Ok(words.into_iter().map(|word| word.replace('\0', "#")).collect())
+    }
+
+    /// With all scalars as text, which a manifest accepts.
+    pub fn json(&self) -> Result<Value> {
+        match &*self.node.content {
+            Content::Null => Ok(Value::Null),
+            Content::Text(_) => self.text().map(Value::from),
+            Content::List(_) => self.items().iter().map(Field::json).collect(),
+            Content::Map(_) => self.entries()?.into_iter().map(|(key, field)| Ok((key, field.json()?))).collect(),
+        }
+    }
+}

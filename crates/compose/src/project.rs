@@ -1,0 +1,130 @@
+//! What the services of one Compose file share.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use super::field::{Field, Problem, Result};
+use super::keys::Keys;
+use super::manifest::Manifest;
+
+const CONDITIONS: [&str; 3] = ["service_started", "service_healthy", "service_completed_successfully"];
+
+pub(crate) const NAME_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
+
+pub(crate) struct Project<'a> {
+    pub name: String,
+    pub directory: PathBuf,
+    pub root: Field<'a>,
+    pub has_image: &'a dyn Fn(&str) -> bool,
+    pub takes_expected_port: &'a dyn Fn() -> bool,
+    pub manifest: Manifest,
+    pub notes: BTreeSet<Problem>,
+    pub problems: Vec<Problem>,
+}
+
+/// As a part of a host name.
+pub(crate) fn label(text: &str) -> String {
+    let words: Vec<_> = text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
+    words.join("-").to_lowercase()
+}
+
+/// Suggests the nearest word in `known`, a list separated by spaces, or else says to remove the word.
+pub(crate) fn advice(word: &str, known: &str) -> String {
+    let hint = rpc::OpError::invalid_argument("").suggest(word, known.split_whitespace()).hint;
+    hint.unwrap_or_else(|| "remove it".to_owned())
+}
+
+pub(crate) fn name(root: &Field<'_>, directory: &Path) -> Result<String> {
+    let of_directory = || directory.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let given = root.variables.get(NAME_VARIABLE).filter(|name| !name.is_empty()).cloned().or(root.text_at("name")?);
+    let name = label(&given.unwrap_or_else(of_directory));
+    if name.is_empty() {
+        return Err(root.require("services")?.problem("need a project: add `name: NAME` to the file"));
+    }
+    Ok(name)
+}
+
+impl<'a> Project<'a> {
+    /// The name in the cluster.
+    pub fn qualified(&self, name: &str) -> String {
+        format!("{}-{}", self.name, label(name))
+    }
+
+    pub fn path(&self, written: &str) -> PathBuf {
+        match (written.strip_prefix("~/"), self.root.variables.get("HOME")) {
+            (Some(rest), Some(home)) => Path::new(home).join(rest),
+            // A file from Windows may have backslashes.
+            _ => self.directory.join(written.replace('\\', "/")),
+        }
+    }
+
+    pub fn note(&mut self, field: &Field<'_>, text: &str) {
+        self.notes.insert(field.problem(text));
+    }
+
+    /// The entry of a top-level section to which `user` refers.
+    pub fn declared(&self, section: &str, name: &str, user: &Field<'_>) -> Result<Field<'a>> {
+        self.root
+            .get(section)
+            .and_then(|all| all.entry(name))
+            .ok_or_else(|| user.problem(format!("names {name}, which is not under the file's `{section}`")))
+    }
+
+    pub fn check_keys(&mut self, map: &Field<'_>, keys: &Keys) -> Result<()> {
+        for (key, field) in map.entries()? {
+            if let Some(instead) = keys.refusal(&key) {
+                self.problems.push(field.problem(format!("is not possible: {instead}")));
+            } else if keys.ignores(&key) {
+                self.note(&field, "is ignored");
+            } else if !keys.knows(&key) {
+                self.problems.push(field.problem(format!("is not known; {}", advice(&key, keys.accepted))));
+            }
+        }
+        Ok(())
+    }
+
+    /// Like [`Project::check_keys`], but refuses nothing.
+    pub fn note_keys(&mut self, map: &Field<'_>, keys: &Keys) {
+        for (key, field) in map.entries().unwrap_or_default() {
+            if keys.ignores(&key) {
+                self.note(&field, "is ignored");
+            } else if !keys.knows(&key) {
+                self.note(&field, &format!("is not known and has no effect; {}", advice(&key, keys.accepted)));
+            }
+        }
+    }
+
+    /// Notes a value that is none of the `known` ones, which spaces separate.
+    pub fn note_value(&mut self, field: &Field<'_>, known: &str) -> Result<()> {
+        let value = field.text()?;
+        if !known.split_whitespace().any(|it| it == value) {
+            let value = rpc::human::shorten(&value, 40);
+            self.note(field, &format!("is {value}, which is not known and has no effect; {}", advice(&value, known)));
+        }
+        Ok(())
+    }
+
+    pub fn is_active(&self, service: &Field<'_>) -> Result<bool> {
+        let profiles = service.texts_at("profiles")?;
+        let mut chosen = self.root.variables.get("COMPOSE_PROFILES").into_iter().flat_map(|list| list.split(','));
+        Ok(profiles.is_empty()
+            || chosen.any(|name| name == "*" || profiles.iter().any(|profile| profile == name.trim())))
+    }
+
+    pub fn dependencies(&self, service: &Field<'_>) -> Result<Vec<String>> {
+        let mut names = Vec::new();
+        for (name, field) in service.named_at("depends_on")? {
+            if let Some(condition) = field.get("condition")
+                && !CONDITIONS.contains(&condition.text()?.as_str())
+            {
+                return Err(condition.problem(format!("must be one of {}", CONDITIONS.join(", "))));
+            }
+            if self.is_active(&self.declared("services", &name, &field)?)? {
+                names.push(name);
+            } else if field.flag_at("required", true)? {
+                return Err(field.problem(format!("needs {name}; add its profile to COMPOSE_PROFILES")));
+            }
+        }
+        Ok(names)
+    }
+}

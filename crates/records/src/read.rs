@@ -1,0 +1,47 @@
+//! Reads a partition through its leader.
+
+use base::{GroupId, Mono, hash64};
+use bytes::Bytes;
+use engine::{PartitionBatches, ReadPartition, Reply, Request, Target};
+use metadata::Metadata;
+use ports::{Core, failure, unexpected};
+use query_protocol::parts::Extent;
+use rpc::OpError;
+use stream::record::decode_batch;
+use stream::{BatchError, BatchHeader, Record};
+
+pub async fn read_partition(core: &dyn Core, deadline: Mono, read: ReadPartition) -> Result<PartitionBatches, OpError> {
+    let asked = core.request(Target::Leader(read.group), deadline, Request::ReadPartition(read));
+    match asked.await.map_err(failure)? {
+        Reply::PartitionBatches(read) => Ok(read),
+        _ => Err(unexpected()),
+    }
+}
+
+/// The records of one batch of `read` with their offsets: none if it ends a transaction or belongs to an aborted one.
+///
+/// # Errors
+/// The batch is damaged, or too large once uncompressed.
+pub fn visible_records(
+    read: &PartitionBatches,
+    header: &BatchHeader,
+    batch: &Bytes,
+) -> Result<Vec<(i64, Record)>, BatchError> {
+    let hidden = header.is_control() || read.aborted.iter().flatten().any(|aborted| aborted.includes(header));
+    if hidden { Ok(Vec::new()) } else { decode_batch(batch) }
+}
+
+/// `None` if the partition is gone, or its leader is too old to tell.
+#[must_use]
+pub fn extent_of(metadata: &Metadata, group: GroupId, read: &PartitionBatches) -> Option<Extent> {
+    let stability = read.stability?;
+    let partition = metadata.partitions.get(&group)?;
+    let topic_id = u128::from_be_bytes(metadata.topics.get(&partition.topic)?.topic_id.0);
+    Some(Extent {
+        start: read.log_start_offset,
+        end: stability.last_stable_offset,
+        compacted_below: stability.compacted_below,
+        compacted_bytes: stability.compacted_bytes,
+        lineage: hash64(&[topic_id as u64, (topic_id >> 64) as u64, partition.epoch_base.into()]),
+    })
+}
