@@ -300,6 +300,10 @@ pub(crate) fn parse_index(seed: u32, bytes: &[u8]) -> Option<Index> {
     }
 }
 
+pub(crate) fn state_record(seed: u32, state: &[u8]) -> Bytes {
+    [&record_head(seed, (0, 0, STATE_KIND), state), state].concat().into()
+}
+
 /// Reads a state record; `None` if it is damaged.
 pub(crate) fn parse_state(seed: u32, bytes: &Bytes) -> Option<Bytes> {
     let (head, payload) = bytes.split_at_checked(RECORD_HEAD_BYTES)?;
@@ -402,8 +406,7 @@ impl Builder {
             self.archive_file.state_at = self.archive_file.index_at + index.len() as u64;
             self.archive_file.bytes = self.archive_file.state_at + (RECORD_HEAD_BYTES + self.state.len()) as u64;
             buffer.put_slice(&index);
-            buffer.put_slice(&record_head(self.seed, (0, 0, STATE_KIND), &self.state));
-            buffer.put_slice(&self.state);
+            buffer.put_slice(&state_record(self.seed, &self.state));
         }
         parts.push(buffer.freeze());
         (at, parts)

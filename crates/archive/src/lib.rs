@@ -71,6 +71,8 @@ pub enum Output {
     RenewalWanted,
     /// Answer to [`Archive::read_state`].
     State { token: u64, state: Bytes },
+    /// The other answer: the state in the file that begins with entry `first` cannot be read.
+    StateDamaged { token: u64, group: GroupId, first: u64, reason: String },
     /// A read has asked for entries that are deleted.
     Deleted { token: u64, low: u64 },
     /// All files of a group are gone.
@@ -92,6 +94,7 @@ pub(crate) enum Purpose {
     Trim,
     Mend(Box<mend::Mending>, mend::Step),
     Bookmark,
+    Uncache,
     Read(Box<Reading>),
     ReadState {
         token: u64,
@@ -255,6 +258,11 @@ impl Archive {
         self.replicas.get(&group).map_or(&[], |stored| &stored.files)
     }
 
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.replicas.values().all(|stored| stored.files.is_empty())
+    }
+
     /// Bytes of all archive files.
     #[must_use]
     pub fn bytes(&self) -> u64 {
@@ -358,13 +366,18 @@ impl Archive {
         }
     }
 
-    /// Makes the next read verify the index on the disk, if a file begins with entry `first`.
-    pub fn uncache_index(&mut self, group: GroupId, first: u64) {
-        if let Some(stored) = self.replicas.get(&group)
-            && let Some(archive_file) = stored.files.iter().find(|archive_file| archive_file.first == first)
-        {
-            self.reads.forget(archive_file.file(group, stored.replica));
-        }
+    /// If a file begins with entry `first`, makes the next reads of it go to the disk.
+    pub fn uncache(&mut self, group: GroupId, first: u64) {
+        let Some(found) = self.files(group).iter().find(|found| found.first == first).cloned() else { return };
+        let file = found.file(group, self.replicas[&group].replica);
+        self.reads.forget(file);
+        self.uncache_file(file);
+        found.shares().iter().for_each(|share| self.uncache_file(FileId::Pinned(share.segment)));
+    }
+
+    /// The same for any file of the directory.
+    pub fn uncache_file(&mut self, file: FileId) {
+        self.issue(DiskOpKind::Uncache { file }, Purpose::Uncache);
     }
 
     fn go_on_reading(&mut self, mut reading: Reading) {
@@ -380,7 +393,8 @@ impl Archive {
             Some((file(group, stored.replica, first), seed(group, stored.replica, first), archive_file))
         });
         let Some((file, seed, archive_file)) = found else {
-            return self.unreadable(token, group, format!("no segment begins with entry {first}"));
+            let reason = format!("no archive file begins with entry {first}");
+            return self.outputs.push_back(Output::Unreadable { token, group, reason, lost: None, flaw: None });
         };
         let (offset, len) = (archive_file.state_at, (archive_file.bytes - archive_file.state_at) as usize);
         self.reads.hold(file);
@@ -429,6 +443,7 @@ impl Archive {
             (Purpose::Draft(group, file), result) => self.draft_step_done(group, file, result.err()),
             (Purpose::Mend(mending, step), result) => self.mend_step_done(mending, step, result),
             (Purpose::Bookmark, result) => self.bookmark_step_done(result),
+            (Purpose::Uncache, _) => {}
             (Purpose::Trim, result) => self.trim_step_done(result),
             (Purpose::Write, Ok(_)) => self.step_done(),
             (Purpose::Write, Err(DiskError::Full)) => {
@@ -454,13 +469,12 @@ impl Archive {
                     Ok(DiskDone::Data(data)) => parse_state(seed, data),
                     _ => None,
                 };
-                match (state, group_of(file)) {
-                    (Some(state), _) => self.outputs.push_back(Output::State { token, state }),
-                    (None, group) => {
-                        let reason = format!("the state at the end of {} is damaged", file.name());
-                        self.unreadable(token, group.unwrap_or(GroupId::META), reason);
-                    }
-                }
+                let FileId::Archive { group, first, .. } = file else { unreachable!("no other file has a state") };
+                let reason = format!("the state at the end of {} is damaged", file.name());
+                self.outputs.push_back(match state {
+                    Some(state) => Output::State { token, state },
+                    None => Output::StateDamaged { token, group, first, reason },
+                });
                 self.advance();
             }
             (Purpose::Read(reading), result) => {
@@ -539,10 +553,6 @@ impl Archive {
                 self.outputs.push_back(Output::Unreadable { token, group, reason, lost: Some(lost), flaw });
             }
         }
-    }
-
-    fn unreadable(&mut self, token: u64, group: GroupId, reason: String) {
-        self.outputs.push_back(Output::Unreadable { token, group, reason, lost: None, flaw: None });
     }
 
     fn issue(&mut self, kind: DiskOpKind, purpose: Purpose) {

@@ -13,7 +13,7 @@ use journal::{DiskDone, DiskError, DiskOpKind, FileId, restored_record, take_ent
 use wire::Entry;
 
 use self::index::Scan;
-use crate::archive_file::{ArchiveFile, Index, Parsed, parse, parse_index, record, seed};
+use crate::archive_file::{ArchiveFile, Index, Parsed, parse, parse_index, record, seed, state_record};
 use crate::{Archive, Output, Purpose};
 
 /// Damage that can be mended.
@@ -53,6 +53,10 @@ pub(crate) enum Step {
 /// The next step with its disk operation, or why the damage cannot be mended.
 pub(crate) type Next = Result<(Step, DiskOpKind), &'static str>;
 
+fn patch(file: FileId, offset: u64, data: Bytes) -> DiskOpKind {
+    DiskOpKind::Patch { file, offset, data, zeroes_bad_blocks: false }
+}
+
 impl Mending {
     fn file(&self) -> FileId {
         self.archive_file.file(self.group, self.replica)
@@ -83,7 +87,7 @@ impl Mending {
                     FileId::Pinned(number) if has_other_checksum(number) => Step::AwaitingRetirement(number),
                     _ => Step::Writing,
                 };
-                Ok((step, DiskOpKind::Patch { file, offset: offset + skipped as u64, data: record }))
+                Ok((step, patch(file, offset + skipped as u64, record)))
             }
             Step::Scanning(scan) => scan.on_read(self, data),
             Step::AwaitingRetirement(_) | Step::Writing => unreachable!("nothing is being read"),
@@ -154,6 +158,16 @@ impl Archive {
         let Some(mending) = self.begin_mending(token, group, first) else { return };
         let next = Scan::begin(&mending, terms);
         self.mend_on(mending, next);
+    }
+
+    /// Writes the state record of the file that begins with entry `first` again. Ends with [`Output::Mended`].
+    pub fn mend_state(&mut self, token: u64, group: GroupId, first: u64, state: &[u8]) {
+        let Some(mending) = self.begin_mending(token, group, first) else { return };
+        let file = &mending.archive_file;
+        let record = state_record(mending.seed(), state);
+        let fits = file.first == first && !file.is_compacted() && file.state_at + record.len() as u64 == file.bytes;
+        let write = (Step::Writing, patch(mending.file(), file.state_at, record));
+        self.mend_on(mending, fits.then_some(write).ok_or("the rebuilt state has another size"));
     }
 
     fn begin_mending(&mut self, token: u64, group: GroupId, index: u64) -> Option<Box<Mending>> {

@@ -185,7 +185,7 @@ fn a_partition_that_begins_later_has_the_state_from_before_it() {
     }
     assert_eq!(host.read((13, 20), Some(Seek::Timestamp(0, 0)), 1), Ok(entries(13, 13)));
     assert_eq!(host.read_state(13), Ok(state()));
-    assert_eq!(host.read_state(2), Err("no segment begins with entry 2".into()));
+    assert_eq!(host.read_state(2), Err("no archive file begins with entry 2".into()));
     let file = FileId::Archive { group: GROUP, replica: REPLICA, first: 13 };
     host.disk.edit(file, |content| *content.last_mut().expect("it ends with the state") ^= 1);
     let (mut host, _) = host.restart(vec![archive_files[1].clone()]);

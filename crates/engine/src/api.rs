@@ -576,6 +576,9 @@ pub struct GroupView {
     /// Partitions: the size of the record batches that are kept. Release 0.2.0 does not send it.
     #[n(11)]
     pub bytes: Option<u64>,
+    /// The first entry whose record in the WAL is damaged, so that the node could not start again.
+    #[n(12)]
+    pub lost_in_wal: Option<u64>,
 }
 
 /// What the outside must do. Of one flush, what is there to see comes first, then what is to be done, then the answers to

@@ -443,7 +443,10 @@ impl NodeCore {
             News::EndTransaction { coordinator, partition, marker } => self.tell_end(coordinator, partition, marker),
             News::AnswerIfLeader(group, origin, reply) => self.confirm_coordinator(group, origin, reply),
             News::EntryWanted(group) => {
-                let deletes_nothing = Request::DeleteRecords { group, offset: 0 };
+                let deletes_nothing = match group {
+                    GroupId::META => Request::Command(metadata::Command::TrimOutbox { through: 0 }),
+                    _ => Request::DeleteRecords { group, offset: 0 },
+                };
                 self.ask(Internal::EntryWanted, Target::Leader(group), deletes_nothing);
             }
             News::Damaged(group, replica) => self.local.damage.found(group, replica),

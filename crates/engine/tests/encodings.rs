@@ -94,6 +94,7 @@ fn status() -> NodeStatus {
         last_index: 10,
         high_watermark: Some(-1),
         lost: None,
+        lost_in_wal: None,
         bytes: None,
     };
     NodeStatus {

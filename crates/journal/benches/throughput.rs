@@ -41,7 +41,11 @@ impl Memory {
             DiskOpKind::ReadRecords { file, offset, len, check } => {
                 return check.run(Bytes::copy_from_slice(&self.files[&file][offset as usize..][..len]));
             }
-            DiskOpKind::Link { .. } | DiskOpKind::Punch { .. } | DiskOpKind::Patch { .. } => {
+            DiskOpKind::Link { .. }
+            | DiskOpKind::Punch { .. }
+            | DiskOpKind::Patch { .. }
+            | DiskOpKind::Uncache { .. }
+            | DiskOpKind::Measure { .. } => {
                 unreachable!("nothing is archived")
             }
             DiskOpKind::Create { file, len } | DiskOpKind::Allocate { file, len } => {

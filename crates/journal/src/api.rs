@@ -125,8 +125,13 @@ pub enum DiskOpKind {
     /// Writes `data` (in order, one after the other) at `offset` of an existing file, making it longer if need be.
     /// With `sync` it is durable on completion.
     Write { file: FileId, offset: u64, data: Vec<Bytes>, sync: bool },
-    /// Puts back bytes that were damaged, even in a block that cannot be read; durable on completion. They may be read meanwhile.
-    Patch { file: FileId, offset: u64, data: Bytes },
+    /// Puts back bytes that were damaged; durable on completion. They may be read meanwhile. If one of their blocks cannot be
+    /// read, it fails with [`DiskError::BadSector`], unless it `zeroes_bad_blocks` first.
+    Patch { file: FileId, offset: u64, data: Bytes, zeroes_bad_blocks: bool },
+    /// Drops a file from the page cache, so that reads see what the disk has. The file need not exist.
+    Uncache { file: FileId },
+    /// Answers with [`DiskDone::Allocated`].
+    Measure { file: FileId },
     /// Renames, replacing; durable on completion.
     Rename { from: FileId, to: FileId },
     /// Gives a file that no longer changes a hard link; durable on completion.
@@ -141,7 +146,14 @@ impl DiskOpKind {
     /// Whether it changes nothing.
     #[must_use]
     pub fn only_reads(&self) -> bool {
-        matches!(self, DiskOpKind::List | DiskOpKind::Read { .. } | DiskOpKind::ReadRecords { .. })
+        matches!(
+            self,
+            DiskOpKind::List
+                | DiskOpKind::Read { .. }
+                | DiskOpKind::ReadRecords { .. }
+                | DiskOpKind::Uncache { .. }
+                | DiskOpKind::Measure { .. }
+        )
     }
 }
 
@@ -160,6 +172,7 @@ impl std::fmt::Display for DiskOpKind {
                 write!(f, "writing {len} bytes of {} at {offset}", file.name())
             }
             DiskOpKind::Patch { file, offset, .. } => write!(f, "repairing {} at {offset}", file.name()),
+            DiskOpKind::Uncache { file } | DiskOpKind::Measure { file } => write!(f, "examining {}", file.name()),
             DiskOpKind::Rename { from, to } => write!(f, "renaming {} to {}", from.name(), to.name()),
             DiskOpKind::Link { from, to } => write!(f, "linking {} to {}", from.name(), to.name()),
             DiskOpKind::Punch { file, .. } => write!(f, "trimming {}", file.name()),
@@ -173,6 +186,8 @@ impl std::fmt::Display for DiskOpKind {
 pub enum DiskDone {
     Listed(Vec<(FileId, u64)>),
     Data(Bytes),
+    /// The bytes of a file without its holes.
+    Allocated(u64),
     /// With `verified`, the checksums of all records and of their batches are right.
     Records {
         data: Bytes,
@@ -280,6 +295,10 @@ pub enum Output {
     Read { token: u64, result: Result<Vec<Entry>, ReadError>, verified: bool },
     /// The log is done with a pinned WAL segment of that size. Its file stays until [`crate::Journal::free_pinned`].
     Retired { segment: u64, bytes: u64 },
+    /// A log cannot be moved until this entry has a [substitute](crate::Journal::substitute) or has left it.
+    MoveBlocked(DamagedRecord),
+    /// Answer to [`crate::Journal::verify_frames`].
+    FramesVerified(Verified),
     /// The checkpoint is durable, and the log before it may be forgotten.
     CheckpointDone { group: GroupId, index: u64 },
     /// Answer to [`crate::Journal::read_checkpoint`]: `data` starts at the offset asked for; `total` and `crc`
@@ -319,6 +338,36 @@ pub enum ReadError {
     /// What was stored cannot be read any more.
     #[error("{0}")]
     Damaged(String),
+    /// A [probe](crate::Journal::probe) has found its first entry damaged.
+    #[error(transparent)]
+    Record(DamagedRecord),
+}
+
+/// An entry whose record in the WAL cannot be read back.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{}", JournalError::from(*self))]
+pub struct DamagedRecord {
+    pub group: GroupId,
+    pub index: u64,
+    /// `None` if the entry has been replaced or dropped since the read began.
+    pub term: Option<u64>,
+    pub segment: u64,
+    pub offset: u64,
+}
+
+impl From<DamagedRecord> for JournalError {
+    fn from(record: DamagedRecord) -> JournalError {
+        corrupt(FileId::Wal(record.segment), record.offset, "an entry cannot be read back")
+    }
+}
+
+/// How far the frames of the WAL have been verified.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Verified {
+    Partly,
+    Wholly,
+    /// The next start would fail with such an error.
+    Damaged(JournalError),
 }
 
 /// Why the node must stop.

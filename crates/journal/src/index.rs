@@ -91,6 +91,12 @@ impl Log {
         self.bytes
     }
 
+    /// The term of an entry, if it still lies at `place`.
+    pub(crate) fn term_at(&self, index: u64, place: Place) -> Option<u64> {
+        let (_, term) = self.terms().to_vec().into_iter().rfind(|(first, _)| *first <= index)?;
+        (self.place(index) == Some(place)).then_some(term)
+    }
+
     pub(crate) fn terms(&self) -> &TermRuns {
         &self.terms
     }

@@ -41,6 +41,21 @@ pub(crate) enum Purpose {
     Entries(crate::reader::Stretch),
     /// A part of a checkpoint.
     CheckpointPart(Box<crate::reader::Part>),
+    /// A piece of this segment is read for the verifier.
+    Frames(u64),
+    Uncache,
+}
+
+impl Purpose {
+    /// Whether a failure is reported as damage, and does not stop the journal.
+    fn may_fail(&self) -> bool {
+        match self {
+            Purpose::Entries(stretch) => stretch.may_fail,
+            Purpose::CheckpointPart(part) => part.may_fail,
+            Purpose::Frames(_) | Purpose::Uncache => true,
+            _ => false,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -86,7 +101,7 @@ impl Io {
     /// Takes a completion. `None`: the operation waits for space.
     ///
     /// # Errors
-    /// Every failure but a full disk is one of the node.
+    /// The operation has failed, not for lack of space, and the journal cannot do without it.
     ///
     /// # Panics
     /// If no such operation is under way: its owner no longer knows what the disk did, so nothing may be believed.
@@ -109,6 +124,7 @@ impl Io {
             {
                 Ok(Some((op.purpose, DiskDone::Done)))
             }
+            Err(_) if op.purpose.may_fail() => Ok(Some((op.purpose, DiskDone::Data(bytes::Bytes::new())))),
             Err(DiskError::Io(reason) | DiskError::Exhausted(reason) | DiskError::BadSector(reason)) => {
                 Err(failed(reason))
             }

@@ -71,6 +71,7 @@ mod salvage;
 mod scan;
 mod segment;
 mod table;
+mod verifier;
 mod view;
 mod witness;
 mod writer;
@@ -159,7 +160,7 @@ impl Journal {
         });
     }
 
-    /// Like [`Journal::read`], for entries that this node does not need now. A damaged record then does not stop the journal.
+    /// Like [`Journal::read`], but a damaged record only ends the read, and does not stop the journal.
     pub fn probe(&mut self, token: u64, group: GroupId, low: u64, high: u64, bytes_max: usize) {
         self.run(|running, io| {
             running.begin_read(Range { by: Reads::Probe(token), group, low, high, bytes_max }, io);
@@ -169,7 +170,32 @@ impl Journal {
     /// Reads a part of the group's latest checkpoint, verified against its checksum: at most `len` bytes, at most
     /// [`base::limits::LOG_READ_BYTES_MAX`]. Ends with [`Output::CheckpointRead`].
     pub fn read_checkpoint(&mut self, token: u64, group: GroupId, offset: u64, len: usize) {
-        self.run(|running, io| running.read_checkpoint(token, group, (offset, len), io));
+        self.run(|running, io| running.read_checkpoint(Reads::Caller(token), group, (offset, len), io));
+    }
+
+    /// Like [`Journal::read_checkpoint`], but damage only fails the read.
+    pub fn probe_checkpoint(&mut self, token: u64, group: GroupId, offset: u64, len: usize) {
+        self.run(|running, io| running.read_checkpoint(Reads::Probe(token), group, (offset, len), io));
+    }
+
+    /// The file of a group's latest durable checkpoint, unless its state is empty.
+    #[must_use]
+    pub fn checkpoint_file(&self, group: GroupId) -> Option<FileId> {
+        self.running()?.table.get(group)?.file(group)
+    }
+
+    /// Verifies the next piece of the WAL as recovery would. Wait for [`Output::FramesVerified`].
+    pub fn verify_frames(&mut self) {
+        self.run(Running::verify_frames);
+    }
+
+    /// Makes reads return this sound copy in place of the entry's damaged record, if the log has that index and term.
+    pub fn substitute(&mut self, group: GroupId, entry: wire::Entry) {
+        self.run(|running, _| {
+            if let Some(group) = running.table.get(group) {
+                running.reader.substitute(group, entry);
+            }
+        });
     }
 
     fn run(&mut self, call: impl FnOnce(&mut Running, &mut Io)) {

@@ -252,6 +252,10 @@ impl Pool {
         self.live.get_mut(&sequence).expect("held").readers -= 1;
     }
 
+    pub(crate) fn oldest_needed(&self) -> u64 {
+        self.oldest.max(1)
+    }
+
     /// It is durable, and known to be, that nothing needs segments below `oldest`.
     pub(crate) fn forget_below(&mut self, oldest: u64) {
         self.oldest = self.oldest.max(oldest);

@@ -1,7 +1,8 @@
 //! Reads entries and parts of checkpoints.
 //!
 //! A group's entries lie among those of others, so one request may need several disk reads. Everything that comes from
-//! the disk is verified, except for what a record batch's own checksum covers.
+//! the disk is verified, except for what a record batch's own checksum covers. A damaged record is not overwritten, because
+//! its block also holds others. A sound copy stands in for it until its segment has left the WAL.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +11,8 @@ use bytes::Bytes;
 use crc32c::crc32c;
 use wire::Entry;
 
-use crate::api::{CheckpointPart, DiskOpKind, FileId, JournalError, Output, ReadError, corrupt};
-use crate::framing::{COPY_BYTES_MAX, segment_check, take_entry};
+use crate::api::{CheckpointPart, DamagedRecord, DiskOpKind, FileId, JournalError, Output, ReadError, corrupt};
+use crate::framing::{BLOCK_BYTES, COPY_BYTES_MAX, segment_check, take_entry};
 use crate::index::Place;
 use crate::io::{Io, Purpose};
 use crate::limits::{WAL_READ_GAP_BYTES, WAL_READ_STRETCHES_MAX};
@@ -23,6 +24,7 @@ use crate::view::View;
 pub(crate) struct Stretch {
     job: u64,
     pub segment: u64,
+    pub may_fail: bool,
     offset: u64,
     len: usize,
     /// (slot of the job, index, place).
@@ -35,6 +37,7 @@ pub(crate) struct Part {
     token: u64,
     group: GroupId,
     pub file: FileId,
+    pub may_fail: bool,
     /// Where the read begins, at a chunk.
     from: u64,
     len: usize,
@@ -65,6 +68,8 @@ struct Job {
     left: usize,
     /// All that they have brought so far was verified.
     verified: bool,
+    /// The damaged record with the lowest index.
+    damaged: Option<(u64, Place)>,
 }
 
 /// Reads under way.
@@ -72,6 +77,8 @@ struct Job {
 pub(crate) struct Reader {
     jobs: BTreeMap<u64, Job>,
     next: u64,
+    /// Sound copies, by the segment and offset of their damaged records.
+    substitutes: BTreeMap<(u64, u32), Entry>,
 }
 
 /// A range of a group's log to be read.
@@ -87,7 +94,14 @@ pub(crate) struct Range {
 impl Stretch {
     fn of(job: u64, slot: usize, index: u64, place: Place) -> Self {
         let (segment, offset, len) = (place.segment, u64::from(place.offset), place.record_bytes());
-        Stretch { job, segment, offset, len, wanted: vec![(slot, index, place)] }
+        Stretch { job, segment, may_fail: true, offset, len, wanted: vec![(slot, index, place)] }
+    }
+
+    pub(crate) fn issue(self, io: &mut Io) {
+        let check = segment_check(self.segment, self.wanted.iter().map(|(.., place)| self.span(*place)).collect());
+        let read =
+            DiskOpKind::ReadRecords { file: FileId::Wal(self.segment), offset: self.offset, len: self.len, check };
+        io.issue(read, Purpose::Entries(self));
     }
 
     /// The bytes of the read that a record takes.
@@ -135,15 +149,14 @@ impl Reader {
             answer(Ok(slots.into_iter().flatten().collect()), io);
             return Vec::new();
         }
-        self.jobs
-            .insert(self.next, Job { by: range.by, group: range.group, slots, left: stretches.len(), verified: true });
+        self.jobs.insert(
+            self.next,
+            Job { by: range.by, group: range.group, slots, left: stretches.len(), verified: true, damaged: None },
+        );
         self.next += 1;
         let segments = stretches.iter().map(|stretch| stretch.segment).collect();
         for stretch in stretches {
-            let (file, offset, len) = (FileId::Wal(stretch.segment), stretch.offset, stretch.len);
-            let check =
-                segment_check(stretch.segment, stretch.wanted.iter().map(|(.., place)| stretch.span(*place)).collect());
-            io.issue(DiskOpKind::ReadRecords { file, offset, len, check }, Purpose::Entries(stretch));
+            Stretch { may_fail: !matches!(range.by, Reads::Caller(_)), ..stretch }.issue(io);
         }
         segments
     }
@@ -183,6 +196,32 @@ impl Reader {
         (slots, stretches)
     }
 
+    pub(crate) fn substitute(&mut self, group: &Group, entry: Entry) {
+        if let Some(place) = group.log.place(entry.index)
+            && group.log.term_at(entry.index, place) == Some(entry.term)
+        {
+            self.substitutes.insert((place.segment, place.offset), entry);
+        }
+    }
+
+    pub(crate) fn forget_substitutes_below(&mut self, segment: u64) {
+        self.substitutes.retain(|(of, _), _| *of >= segment);
+    }
+
+    /// Divides a stretch that the disk could not read, so that a bad sector costs only the records around it.
+    pub(crate) fn halve(&mut self, stretch: &Stretch) -> Option<[Stretch; 2]> {
+        if !stretch.may_fail || stretch.wanted.len() < 2 || stretch.len as u64 <= BLOCK_BYTES {
+            return None;
+        }
+        self.jobs.get_mut(&stretch.job).expect("a stretch belongs to a job").left += 1;
+        let halves: [_; 2] = stretch.wanted.split_at(stretch.wanted.len() / 2).into();
+        Some(halves.map(|wanted| {
+            let start = stretch.span(wanted[0].2).start;
+            let end = stretch.span(wanted[wanted.len() - 1].2).end;
+            Stretch { offset: stretch.offset + start as u64, len: end - start, wanted: wanted.to_vec(), ..*stretch }
+        }))
+    }
+
     /// Takes what a stretch read. Returns entries that the journal itself asked for, once all are there.
     ///
     /// # Errors
@@ -192,17 +231,20 @@ impl Reader {
         stretch: Stretch,
         data: &Bytes,
         verified: bool,
+        table: &Table,
         io: &mut Io,
     ) -> Result<Option<Vec<Entry>>, JournalError> {
         let job = self.jobs.get_mut(&stretch.job).expect("a stretch belongs to a job");
         job.verified &= verified;
         for &(slot, index, place) in &stretch.wanted {
+            if let Some(sound) = self.substitutes.get(&(place.segment, place.offset)) {
+                job.slots[slot] = Some(sound.clone());
+                continue;
+            }
             let mut span = data.slice_ref(data.get(stretch.span(place)).unwrap_or_default());
             let Some(mut entry) = take_entry(&mut span, stretch.segment, (job.group, index), verified) else {
-                if let Reads::Probe(_) = job.by {
-                    break;
-                }
-                return Err(corrupt(FileId::Wal(stretch.segment), place.offset.into(), "an entry cannot be read back"));
+                job.damaged = job.damaged.filter(|(lowest, _)| *lowest < index).or(Some((index, place)));
+                break;
             };
             // A small entry is copied, so that it does not hold the whole stretch in memory.
             if entry.data.len() <= COPY_BYTES_MAX {
@@ -216,13 +258,24 @@ impl Reader {
         }
         let job = self.jobs.remove(&stretch.job).expect("it was just there");
         let entries: Vec<_> = job.slots.into_iter().map_while(|entry| entry).collect();
-        match job.by {
-            Reads::Relocation => return Ok(Some(entries)),
-            Reads::Probe(token) if entries.is_empty() => {
-                let result = Err(ReadError::Damaged("a record of the WAL cannot be read back".into()));
-                io.output(Output::Read { token, result, verified: false });
+        let damaged = job.damaged.map(|(index, place)| DamagedRecord {
+            group: job.group,
+            index,
+            term: table.get(job.group).and_then(|group| group.log.term_at(index, place)),
+            segment: place.segment,
+            offset: place.offset.into(),
+        });
+        match (job.by, damaged) {
+            (Reads::Caller(_), Some(record)) => return Err(record.into()),
+            (Reads::Relocation, None) => return Ok(Some(entries)),
+            (Reads::Relocation, Some(record)) => {
+                io.output(Output::MoveBlocked(record));
+                return Ok(Some(Vec::new()));
             }
-            Reads::Caller(token) | Reads::Probe(token) => {
+            (Reads::Probe(token), Some(record)) if entries.is_empty() => {
+                io.output(Output::Read { token, result: Err(ReadError::Record(record)), verified: false });
+            }
+            (Reads::Caller(token) | Reads::Probe(token), _) => {
                 io.output(Output::Read { token, result: Ok(entries), verified: job.verified })
             }
         }
@@ -232,12 +285,13 @@ impl Reader {
 
 /// Begins a read of a checkpoint; returns its file, which must stay until the read is done.
 pub(crate) fn read_checkpoint(
-    token: u64,
+    by: Reads,
     id: GroupId,
     (offset, len): (u64, usize),
     group: Option<&Group>,
     io: &mut Io,
 ) -> Option<FileId> {
+    let (Reads::Caller(token) | Reads::Probe(token)) = by else { unreachable!("no checkpoint is relocated") };
     let Some(group) = group else {
         io.output(Output::CheckpointRead { token, result: Err(ReadError::Unknown) });
         return None;
@@ -261,7 +315,17 @@ pub(crate) fn read_checkpoint(
     let (first, last) = (offset / chunk, (offset + want as u64).div_ceil(chunk));
     let (from, to) = (first * chunk, (last * chunk).min(total));
     let chunks = group.checkpoint_chunks[first as usize..last as usize].to_vec();
-    let read = Part { token, group: id, file, from, len: (to - from) as usize, chunks, part, want };
+    let read = Part {
+        token,
+        group: id,
+        file,
+        may_fail: by == Reads::Probe(token),
+        from,
+        len: (to - from) as usize,
+        chunks,
+        part,
+        want,
+    };
     io.issue(DiskOpKind::Read { file, offset: from, len: read.len }, Purpose::CheckpointPart(Box::new(read)));
     Some(file)
 }
@@ -275,7 +339,12 @@ pub(crate) fn checkpoint_done(read: Part, data: &Bytes, io: &mut Io) -> Result<(
     let bad = read.chunks.iter().position(|sum| sums.next() != Some(*sum));
     if let Some(at) = bad.or((data.len() != read.len).then_some(0)) {
         let offset = read.from + (at * limits::CHECKPOINT_CHUNK_BYTES) as u64;
-        return Err(corrupt(read.file, offset, format!("the checkpoint of group {} has changed on disk", read.group)));
+        let error = corrupt(read.file, offset, format!("the checkpoint of group {} has changed on disk", read.group));
+        if !read.may_fail {
+            return Err(error);
+        }
+        io.output(Output::CheckpointRead { token: read.token, result: Err(ReadError::Damaged(error.to_string())) });
+        return Ok(());
     }
     let at = (read.part.offset - read.from) as usize;
     let part = CheckpointPart { data: data.slice(at..at + read.want), ..read.part };

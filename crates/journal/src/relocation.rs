@@ -27,6 +27,8 @@ const SHARE: u64 = 8;
 const CHECKPOINT_AFTER: Millis = Millis(20_000);
 /// The same if the log has grown long meanwhile.
 const CHECKPOINT_AFTER_WHEN_LONG: Millis = Millis(1_000);
+/// A log with a damaged entry is read again after this time.
+const DAMAGE_PAUSE: Millis = Millis(1_000);
 
 /// A log that is being moved.
 #[derive(Debug)]
@@ -107,6 +109,7 @@ pub(crate) struct Relocation {
     blocked: Vec<GroupId>,
     /// Since when that segment is the oldest, or when they last had a checkpoint.
     blocked_since: Mono,
+    paused_until: Mono,
 }
 
 impl Relocation {
@@ -140,6 +143,10 @@ impl Relocation {
         table.get(group).filter(|_| wanted).map(|state| state.log.beyond_oldest_segment(0))
     }
 
+    pub(crate) fn on_damage(&mut self, now: Mono) {
+        self.paused_until = now.plus(DAMAGE_PAUSE);
+    }
+
     /// A group has a new checkpoint.
     pub(crate) fn checkpointed(&mut self, group: GroupId, now: Mono) {
         if self.large == Some(group) {
@@ -156,7 +163,7 @@ impl Relocation {
     pub(crate) fn choose(&mut self, table: &Table, current: u64, now: Mono) {
         let (oldest, count) = table.oldest_in_use().unwrap_or((current, 0));
         let looked = (oldest, count, current);
-        if !matches!(self.step, Step::Idle) || self.looked == Some(looked) {
+        if !matches!(self.step, Step::Idle) || self.looked == Some(looked) || now < self.paused_until {
             return;
         }
         if self.blocked.is_empty() || self.looked.is_some_and(|before| before.0 != oldest) {

@@ -8,7 +8,7 @@ use base::{GroupId, Millis, Mono, limits};
 use bytes::Bytes;
 use wire::journal::CheckpointPosition;
 
-use crate::api::{Checkpoint, DiskDone, FileId, JournalConfig, JournalError, Output, WriteBatch};
+use crate::api::{Checkpoint, DiskDone, DiskOpKind, FileId, JournalConfig, JournalError, Output, Verified, WriteBatch};
 use crate::files::{CheckpointFiles, checksums};
 use crate::io::{Io, Purpose};
 use crate::pool::Pool;
@@ -17,6 +17,7 @@ use crate::reader::{self, Range, Reader, Reads};
 use crate::recovery::Recovered;
 use crate::relocation::Relocation;
 use crate::table::Table;
+use crate::verifier::Verifier;
 use crate::view::Views;
 use crate::witness::Witness;
 use crate::writer::{Effect, Writer};
@@ -34,7 +35,8 @@ pub(crate) struct Running {
     witness: Witness,
     pub pool: Pool,
     files: CheckpointFiles,
-    reader: Reader,
+    pub reader: Reader,
+    verifier: Option<Verifier>,
     pub relocation: Relocation,
     /// Files that the archive left here.
     pub archive: Vec<(FileId, u64)>,
@@ -63,6 +65,7 @@ impl Running {
             pool,
             files: CheckpointFiles::default(),
             reader: Reader::default(),
+            verifier: None,
             archive,
             pending: VecDeque::new(),
             last_write_batch: 0,
@@ -146,11 +149,28 @@ impl Running {
         !segments.is_empty()
     }
 
-    pub(crate) fn read_checkpoint(&mut self, token: u64, group: GroupId, part: (u64, usize), io: &mut Io) {
+    pub(crate) fn read_checkpoint(&mut self, by: Reads, group: GroupId, part: (u64, usize), io: &mut Io) {
         let state = self.views.get(group).and(self.table.get(group));
-        if let Some(file) = reader::read_checkpoint(token, group, part, state, io) {
+        if let Some(file) = reader::read_checkpoint(by, group, part, state, io) {
             self.files.hold(file);
         }
+    }
+
+    pub(crate) fn verify_frames(&mut self, io: &mut Io) {
+        let Some(mut verifier) = self.verifier.take().or_else(|| self.writer.durable_position().map(Verifier::new))
+        else {
+            // No segment is open, so this pass is left out.
+            return io.output(Output::FramesVerified(Verified::Wholly));
+        };
+        let Some(read) = verifier.next_read(self.pool.oldest_needed()) else {
+            return io.output(Output::FramesVerified(Verified::Wholly));
+        };
+        if let DiskOpKind::Read { file, offset: 0, .. } = read {
+            io.issue(DiskOpKind::Uncache { file }, Purpose::Uncache);
+        }
+        self.pool.hold(verifier.segment);
+        io.issue(read, Purpose::Frames(verifier.segment));
+        self.verifier = Some(verifier);
     }
 
     pub(crate) fn move_log(&mut self) {
@@ -195,6 +215,7 @@ impl Running {
     }
 
     pub(crate) fn tick(&mut self, io: &mut Io) {
+        self.reader.forget_substitutes_below(self.writer.oldest_marked());
         self.relocation.choose(&self.table, self.writer.sequence(), io.now);
         self.relocate(io);
         self.advance(io);
@@ -207,7 +228,7 @@ impl Running {
         let (data, verified) = match done {
             DiskDone::Data(data) => (data, false),
             DiskDone::Records { data, verified } => (data, verified),
-            DiskDone::Done | DiskDone::Listed(_) => (Bytes::new(), false),
+            DiskDone::Done | DiskDone::Listed(_) | DiskDone::Allocated(_) => (Bytes::new(), false),
         };
         match purpose {
             Purpose::Recovery(_) => unreachable!("recovery waits for everything it asked for"),
@@ -240,9 +261,35 @@ impl Running {
             }
             Purpose::SegmentRemove => self.pool.removed(),
             Purpose::RemoveFile(file) => self.files.removed(file),
+            Purpose::Uncache => {}
+            Purpose::Frames(segment) => {
+                self.pool.release(segment);
+                let mut verifier = self.verifier.take().expect("a pass is under way");
+                let verified = verifier.on_read(&data);
+                // A nearly full disk has no room for a renewal. The open segment can still be left, and then recycled.
+                if let Verified::Damaged(JournalError::Corrupt { file, .. }) = &verified
+                    && *file == FileId::Wal(self.writer.sequence()).name()
+                    && self.pool.slack() == 0
+                    && self.pool.has_spare()
+                {
+                    self.writer.close_segment();
+                }
+                self.verifier = (verified == Verified::Partly).then_some(verifier);
+                io.output(Output::FramesVerified(verified));
+            }
+            Purpose::Entries(stretch)
+                if data.is_empty()
+                    && let Some(halves) = self.reader.halve(&stretch) =>
+            {
+                self.pool.hold(stretch.segment);
+                halves.into_iter().for_each(|half| half.issue(io));
+            }
             Purpose::Entries(stretch) => {
                 self.pool.release(stretch.segment);
-                if let Some(entries) = self.reader.entries_done(stretch, &data, verified, io)? {
+                if let Some(entries) = self.reader.entries_done(stretch, &data, verified, &self.table, io)? {
+                    if entries.is_empty() {
+                        self.relocation.on_damage(io.now);
+                    }
                     self.relocation.read(entries);
                     self.relocate(io);
                 }

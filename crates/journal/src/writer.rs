@@ -78,6 +78,7 @@ impl Effect {
 #[derive(Debug)]
 struct InFlightFrame {
     number: u64,
+    offset: u64,
     /// The write has completed. The frame still waits for those before it.
     done: bool,
     /// Its write includes zeros where the next frame goes.
@@ -220,6 +221,12 @@ impl Writer {
     pub(crate) fn durable_end(&self) -> LogEnd {
         let is_opening = matches!(self.segment, Segment::Opening { .. });
         LogEnd { segment: self.sequence - u64::from(is_opening), lsn: self.data_lsn }
+    }
+
+    /// The open segment and the end of its durable frames.
+    pub(crate) fn durable_position(&self) -> Option<(u64, u64)> {
+        let Segment::Open(open) = self.segment else { return None };
+        Some((open.sequence, self.in_flight.front().map_or(open.offset, |frame| frame.offset)))
     }
 
     /// Whether the log has at least its first segment, durable.
@@ -446,6 +453,7 @@ impl Writer {
         data.extend((0..zeros / BLOCK_BYTES).map(|_| zero_block()));
         self.in_flight.push_back(InFlightFrame {
             number,
+            offset: open.offset,
             with_zeros: zeros > 0,
             done: false,
             durable_lsn,

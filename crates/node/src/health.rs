@@ -56,7 +56,7 @@ impl Health {
             damaged: status
                 .groups
                 .iter()
-                .filter(|view| view.lost.is_some())
+                .filter(|view| view.lost.is_some() || view.lost_in_wal.is_some())
                 .map(|view| view.group)
                 .collect(),
             beam_problems: self.attachments.problems(),

@@ -385,6 +385,7 @@ impl State {
             last_index: self.metadata.applied,
             high_watermark: (group != GroupId::META).then_some(5),
             lost: None,
+            lost_in_wal: None,
             bytes: None,
         }
     }

@@ -9,12 +9,18 @@
 //! Where only the process ends, the operating system goes on, and shows the next process what was written, synced or not.
 //! A later crash can still take what was not. A write to the WAL can also outlive its process, as with io_uring, and land later.
 
+mod conflicts;
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::SplitMix64;
 use bytes::Bytes;
 use journal::{DiskDone, DiskError, DiskOp, DiskOpKind, FileId, OpId};
 
+pub use self::conflicts::name;
+use crate::disk::conflicts::{conflict, show};
 use crate::durable::Durable;
 use crate::lost_files::Loss;
 use crate::time::{Nanos, ms, us};
@@ -223,8 +229,14 @@ impl VirtualDisk {
             }
             DiskOpKind::Read { file, offset, len } => self.read(file, offset, len).map(DiskDone::Data),
             DiskOpKind::ReadRecords { file, offset, len, check } => Ok(check.run(self.read(file, offset, len)?)),
-            DiskOpKind::Patch { file, offset, data } => {
+            DiskOpKind::Patch { file, offset, data, .. } => {
                 self.carry_out(DiskOpKind::Write { file, offset, data: vec![data], sync: true })
+            }
+            DiskOpKind::Uncache { .. } => Ok(DiskDone::Done),
+            // Half of the time the holes are filled, as in a copy of the directory.
+            DiskOpKind::Measure { file } => {
+                let bytes = self.files.get(&file).ok_or_else(|| missing(file))?.len() as u64;
+                Ok(DiskDone::Allocated(bytes * (self.operations % 2)))
             }
             DiskOpKind::Link { from, to } => self.link(from, to),
             DiskOpKind::Punch { file, holes } => {
@@ -325,7 +337,7 @@ impl VirtualDisk {
                     target.unsynced.push((offset, data.concat()));
                 }
             }
-            DiskOpKind::Patch { file, offset, data } => {
+            DiskOpKind::Patch { file, offset, data, .. } => {
                 self.crash_under_way(DiskOpKind::Write { file, offset, data: vec![data], sync: true });
             }
             DiskOpKind::Punch { file, holes } => zeroing(file, holes).for_each(|write| self.crash_under_way(write)),
@@ -547,236 +559,4 @@ fn zeroing(file: FileId, holes: Vec<std::ops::Range<u64>>) -> impl Iterator<Item
         let data = vec![vec![0; (hole.end - hole.start) as usize].into()];
         DiskOpKind::Write { file, offset: hole.start, data, sync: true }
     })
-}
-
-fn files_of(kind: &DiskOpKind) -> Vec<FileId> {
-    match kind {
-        DiskOpKind::List => Vec::new(),
-        DiskOpKind::Create { file, .. }
-        | DiskOpKind::Allocate { file, .. }
-        | DiskOpKind::Read { file, .. }
-        | DiskOpKind::ReadRecords { file, .. }
-        | DiskOpKind::Punch { file, .. }
-        | DiskOpKind::Patch { file, .. }
-        | DiskOpKind::Write { file, .. }
-        | DiskOpKind::Remove { file } => vec![*file],
-        DiskOpKind::Rename { from, to } | DiskOpKind::Link { from, to } => vec![*from, *to],
-    }
-}
-
-fn range_of(kind: &DiskOpKind) -> Option<(u64, u64)> {
-    match kind {
-        DiskOpKind::Read { offset, len, .. } | DiskOpKind::ReadRecords { offset, len, .. } => {
-            Some((*offset, offset.saturating_add(*len as u64)))
-        }
-        DiskOpKind::Write { offset, data, .. } => {
-            Some((*offset, offset.saturating_add(data.iter().map(Bytes::len).sum::<usize>() as u64)))
-        }
-        _ => None,
-    }
-}
-
-/// Whether the outcome would depend on which of the two completes first.
-fn conflict(one: &DiskOpKind, other: &DiskOpKind) -> bool {
-    // Links and holes change nothing that anybody reads. If they do, the reader finds damage.
-    let spares_readers =
-        |kind: &DiskOpKind| kind.only_reads() || matches!(kind, DiskOpKind::Link { .. } | DiskOpKind::Punch { .. });
-    let is_harmless = one.only_reads() && spares_readers(other) || other.only_reads() && spares_readers(one);
-    // A patch only puts back what was there, so it merely needs its file.
-    let keeps_file =
-        |kind: &DiskOpKind| spares_readers(kind) || matches!(kind, DiskOpKind::Patch { .. } | DiskOpKind::Write { .. });
-    let is_patch = [one, other].iter().any(|kind| matches!(kind, DiskOpKind::Patch { .. }));
-    if is_harmless
-        || is_patch && keeps_file(one) && keeps_file(other)
-        || !files_of(one).iter().any(|file| files_of(other).contains(file))
-    {
-        return false;
-    }
-    match (range_of(one), range_of(other)) {
-        (Some((start, end)), Some((other_start, other_end))) => start < other_end && other_start < end,
-        _ => true,
-    }
-}
-
-fn show(kind: &DiskOpKind) -> String {
-    format!("{} of {:?}", name(kind), files_of(kind))
-}
-
-/// The operation's name, for traces.
-#[must_use]
-pub fn name(kind: &DiskOpKind) -> &'static str {
-    match kind {
-        DiskOpKind::List => "list",
-        DiskOpKind::Create { .. } => "create",
-        DiskOpKind::Allocate { .. } => "allocate",
-        DiskOpKind::Link { .. } => "link",
-        DiskOpKind::Punch { .. } => "punch",
-        DiskOpKind::Patch { .. } => "patch",
-        DiskOpKind::Read { .. } | DiskOpKind::ReadRecords { .. } => "read",
-        DiskOpKind::Write { sync: true, .. } => "write+sync",
-        DiskOpKind::Write { .. } => "write",
-        DiskOpKind::Rename { .. } => "rename",
-        DiskOpKind::Remove { .. } => "remove",
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const FILE: FileId = FileId::Wal(1);
-
-    fn run(disk: &mut VirtualDisk, id: u64, kind: DiskOpKind) -> Result<DiskDone, DiskError> {
-        disk.submit(DiskOp { id: OpId(id), kind }, 0).expect("no conflict");
-        disk.complete(OpId(id)).expect("under way")
-    }
-
-    fn write(offset: u64, byte: u8, len: usize, sync: bool) -> DiskOpKind {
-        DiskOpKind::Write { file: FILE, offset, data: vec![Bytes::from(vec![byte; len])], sync }
-    }
-
-    fn content(disk: &mut VirtualDisk, id: u64) -> Bytes {
-        match run(disk, id, DiskOpKind::Read { file: FILE, offset: 0, len: 1 << 20 }) {
-            Ok(DiskDone::Data(data)) => data,
-            other => panic!("{other:?}"),
-        }
-    }
-
-    #[test]
-    fn synced_bytes_survive_every_crash_and_unsynced_ones_only_some() {
-        let mut fates = std::collections::BTreeSet::new();
-        for seed in 0..100 {
-            let mut disk = VirtualDisk::new(seed);
-            run(&mut disk, 1, DiskOpKind::Create { file: FILE, len: 4096 }).expect("created");
-            run(&mut disk, 2, write(0, 1, 1000, true)).expect("written");
-            run(&mut disk, 3, write(1000, 2, 2000, false)).expect("written");
-            assert_eq!(content(&mut disk, 4)[1000..3000], [2; 2000], "visible before the crash");
-            disk.crash();
-            let after = content(&mut disk, 5);
-            assert_eq!(after[..1000], [1; 1000], "durable");
-            let kept = after[1000..3000].iter().filter(|byte| **byte == 2).count();
-            fates.insert(match kept {
-                0 => "lost",
-                2000 => "kept",
-                _ => "torn",
-            });
-        }
-        assert_eq!(fates.into_iter().collect::<Vec<_>>(), ["kept", "lost", "torn"]);
-    }
-
-    #[test]
-    fn a_sync_that_was_under_way_may_be_kept_lost_or_torn() {
-        let fates: std::collections::BTreeSet<usize> = (0..100)
-            .map(|seed| {
-                let mut disk = VirtualDisk::new(seed);
-                run(&mut disk, 1, DiskOpKind::Create { file: FILE, len: 2048 }).expect("created");
-                disk.submit(DiskOp { id: OpId(2), kind: write(0, 7, 2048, true) }, 0).expect("taken");
-                disk.crash();
-                assert!(disk.complete(OpId(2)).is_none(), "nothing is under way after a crash");
-                content(&mut disk, 3).iter().filter(|byte| **byte == 7).count() / SECTOR
-            })
-            .collect();
-        assert!(fates.len() >= 4, "all sectors, none, and some: {fates:?}");
-    }
-
-    #[test]
-    fn a_broken_disk_says_so_and_what_it_was_to_write_may_be_kept_lost_or_torn() {
-        let fates: std::collections::BTreeSet<usize> = (0..100)
-            .map(|seed| {
-                let mut disk = VirtualDisk::new(seed);
-                run(&mut disk, 1, DiskOpKind::Create { file: FILE, len: 2048 }).expect("created");
-                disk.mood.broken = true;
-                assert_eq!(run(&mut disk, 2, write(0, 7, 2048, true)), Err(DiskError::Io(BROKEN.into())));
-                disk.crash();
-                content(&mut disk, 3).iter().filter(|byte| **byte == 7).count() / SECTOR
-            })
-            .collect();
-        assert!(fates.len() >= 4, "all sectors, none, and some: {fates:?}");
-    }
-
-    #[test]
-    fn an_older_unsynced_write_never_comes_back_over_a_synced_one() {
-        for seed in 0..50 {
-            let mut disk = VirtualDisk::new(seed);
-            run(&mut disk, 1, DiskOpKind::Create { file: FILE, len: 1024 }).expect("created");
-            run(&mut disk, 2, write(0, 1, 1024, false)).expect("written");
-            run(&mut disk, 3, write(256, 2, 256, true)).expect("written");
-            disk.crash();
-            assert_eq!(content(&mut disk, 4)[256..512], [2; 256]);
-        }
-    }
-
-    #[test]
-    fn a_lying_disk_loses_what_it_called_durable() {
-        let lost = (0..50).any(|seed| {
-            let mut disk = VirtualDisk::new(seed);
-            disk.lies_about_sync = true;
-            run(&mut disk, 1, DiskOpKind::Create { file: FILE, len: 1024 }).expect("created");
-            run(&mut disk, 2, write(0, 1, 1024, true)).expect("written");
-            disk.crash();
-            content(&mut disk, 3)[..1024] != [1; 1024]
-        });
-        assert!(lost);
-    }
-
-    #[test]
-    fn dependent_operations_at_once_are_refused_and_independent_ones_are_not() {
-        let mut disk = VirtualDisk::new(1);
-        run(&mut disk, 1, DiskOpKind::Create { file: FILE, len: 4096 }).expect("created");
-        let mut submit = |id, kind| disk.submit(DiskOp { id: OpId(id), kind }, 0);
-        assert!(submit(2, write(0, 1, 512, true)).is_ok());
-        assert!(submit(3, write(512, 1, 512, true)).is_ok(), "two rounds in flight");
-        assert!(submit(4, write(1000, 1, 10, true)).is_err(), "overlaps");
-        assert!(submit(5, DiskOpKind::Read { file: FILE, offset: 0, len: 10 }).is_err(), "reads what is being written");
-        assert!(submit(6, DiskOpKind::Remove { file: FILE }).is_err());
-        assert!(submit(7, DiskOpKind::Read { file: FILE, offset: 2048, len: 10 }).is_ok());
-    }
-
-    #[test]
-    fn a_bit_that_flipped_stays_until_it_is_written_over_or_flips_back() {
-        let mut disk = VirtualDisk::new(1);
-        run(&mut disk, 1, DiskOpKind::Create { file: FILE, len: 1024 }).expect("created");
-        run(&mut disk, 2, write(0, 0x55, 1024, true)).expect("written");
-        let bit = disk.some_bit(7).expect("there are bits");
-        assert!(!disk.is_rotten() && disk.flip(&bit) && disk.is_rotten());
-        let changed: Vec<_> = content(&mut disk, 3).iter().copied().filter(|byte| *byte != 0x55).collect();
-        assert_eq!(changed, [0x55 ^ bit.mask]);
-        assert!(!disk.flip(&bit), "what stands around it is another");
-        disk.flip_back();
-        assert!(!disk.is_rotten() && content(&mut disk, 4).iter().all(|byte| *byte == 0x55));
-
-        assert!(disk.flip(&bit));
-        run(&mut disk, 5, DiskOpKind::Rename { from: FILE, to: FileId::Spare(9) }).expect("renamed");
-        assert!(!disk.is_rotten(), "nobody reads a spare");
-        run(&mut disk, 6, DiskOpKind::Rename { from: FileId::Spare(9), to: FILE }).expect("renamed");
-        assert!(disk.is_rotten(), "it came along");
-        run(&mut disk, 7, write(0, 1, 1024, false)).expect("written");
-        assert!(disk.is_rotten(), "not on the disk yet");
-        run(&mut disk, 8, write(0, 1, 1024, true)).expect("written");
-        assert!(!disk.is_rotten());
-    }
-
-    #[test]
-    fn of_two_bad_moods_the_worse_counts_and_it_is_quiet_a_second_after_the_last() {
-        let (slow, full) =
-            (DiskMood { slow: 5, ..DiskMood::default() }, DiskMood { full: true, ..DiskMood::default() });
-        assert_eq!(slow.worse(full), DiskMood { slow: 5, full: true, ..DiskMood::default() });
-        let mut disk = VirtualDisk::new(1);
-        disk.set_mood(slow.worse(full), ms(5_000));
-        disk.set_mood(full, ms(6_000));
-        assert!(!disk.quiet(ms(9_000)));
-        disk.set_mood(DiskMood::default(), ms(9_000));
-        disk.set_mood(DiskMood::default(), ms(9_500));
-        assert!(!disk.quiet(ms(9_999)) && disk.quiet(ms(10_000)));
-    }
-
-    #[test]
-    fn a_full_disk_takes_no_new_bytes_and_keeps_the_old_ones_writable() {
-        let mut disk = VirtualDisk::new(1);
-        run(&mut disk, 1, DiskOpKind::Create { file: FILE, len: 1024 }).expect("created");
-        disk.mood.full = true;
-        assert_eq!(run(&mut disk, 2, DiskOpKind::Create { file: FileId::Wal(2), len: 1 }), Err(DiskError::Full));
-        assert_eq!(run(&mut disk, 3, write(1020, 1, 8, true)), Err(DiskError::Full));
-        assert_eq!(run(&mut disk, 4, write(0, 1, 1024, true)), Ok(DiskDone::Done));
-    }
 }

@@ -199,8 +199,10 @@ impl World {
 
     /// Repairs must not hide damage that the node has done itself.
     fn warned(&mut self, node: NodeIx, what: &str) {
-        let damage = ["is built anew", "are lost", "was repaired"].iter().any(|words| what.contains(words));
-        if self.cfg.rot && (what.contains("are lost") || what.contains("does not fit")) {
+        let damage = ["is built anew", "are lost", "repaired", "has to be rewritten", "no sound copy"]
+            .iter()
+            .any(|words| what.contains(words));
+        if self.cfg.rot && (what.contains("are lost") || what.contains("and the sound copy does not fit")) {
             self.fail(crate::rot::REPAIRED, format!("n{node}: {what}"));
         }
         if damage && !self.nodes[node].disk.has_rotted {

@@ -55,6 +55,8 @@ pub fn for_disk(mut kind: DiskOpKind, engine: EngineId) -> DiskOpKind {
         | DiskOpKind::Read { file, .. }
         | DiskOpKind::ReadRecords { file, .. }
         | DiskOpKind::Punch { file, .. }
+        | DiskOpKind::Uncache { file }
+        | DiskOpKind::Measure { file }
         | DiskOpKind::Patch { file, .. }
         | DiskOpKind::Write { file, .. }
         | DiskOpKind::Remove { file } => on_disk(file, engine),

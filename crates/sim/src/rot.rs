@@ -1,12 +1,13 @@
 //! Damages all nodes at once, each at other places, and checks that nothing is lost of which one copy was sound.
 //!
 //! The fault `bit-rot` flips any bit, so its node may stop, and it strikes only while the others are enough. Here bits flip only
-//! in record batches and, outside the WAL, in their records' heads. No node may stop for that.
+//! in record batches and, outside the WAL, in their records' heads. No node may stop for that. Once no node restarts any
+//! more, bits also flip in all that would keep a node from starting.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::hash64;
-use journal::FileId;
+use base::{GroupId, hash64};
+use journal::{BLOCK_BYTES, FileId, Found, RecordContent};
 use stream::BatchHeader;
 
 use crate::disk::VirtualDisk;
@@ -19,6 +20,7 @@ use crate::world::World;
 pub(crate) const REPAIRED: &str = "damage with a sound copy is repaired";
 /// One batch in so many is damaged.
 const RARITY: u64 = 12;
+const RECORD_HEAD_BYTES: usize = 44;
 /// What has been on a disk for this long lies below a durable mark.
 const AT_REST: Nanos = ms(500);
 /// The scrubbers rest for at most six minutes.
@@ -44,7 +46,58 @@ fn batches_on(disk: &VirtualDisk) -> Batches {
     batches
 }
 
+/// The entries in a disk's WAL by group, index and term, each with its file and offset. Other records have the index 0.
+fn wal_records(disk: &VirtualDisk) -> BTreeMap<(GroupId, u64, u64), (FileId, usize)> {
+    let mut records = BTreeMap::new();
+    for (file, bytes) in disk.contents() {
+        let FileId::Wal(number) = file else { continue };
+        let take = |found| {
+            let Found::Record(record) = found else { return };
+            let key = match record.content {
+                RecordContent::Entry { index, term, .. } => (record.group, index, term),
+                _ => (record.group, 0, record.lsn),
+            };
+            records.insert(key, (file, record.offset as usize));
+        };
+        let segment = (crate::engines::untagged(number).0, bytes.len() as u64);
+        journal::read_segment(segment, |offset, len| disk.read(file, offset, len), take).expect("the file is there");
+    }
+    records
+}
+
 impl World {
+    /// Damages the checkpoints and state records of all nodes, and records of every kind in their WALs.
+    pub(crate) fn rot_bookkeeping(&mut self) {
+        let of_present_replicas = |node: &crate::node::SimNode| {
+            let mut records = wal_records(&node.disk);
+            records.retain(|(group, ..), _| node.core.as_ref().is_some_and(|core| core.raft_status(*group).is_some()));
+            records
+        };
+        let records: Vec<_> = self.nodes.iter().map(of_present_replicas).collect();
+        let nodes = self.nodes.len() as u64;
+        for (node, own) in self.nodes.iter_mut().zip(&records).filter(|(node, _)| node.runs()) {
+            let mut places = Vec::new();
+            for (key @ (group, index, term), (file, at)) in own {
+                let draw = |purpose| hash64(&[self.cfg.seed, purpose, group.0, *index, *term]);
+                let has_copy = records.iter().all(|other| other.contains_key(key)) && draw(2) % nodes == node.ix as u64;
+                if draw(1).is_multiple_of(RARITY) && (has_copy || *index == 0 || *group == GroupId::META) {
+                    places.push((*file, at + draw(3) as usize % RECORD_HEAD_BYTES));
+                }
+            }
+            for (file, bytes) in node.disk.contents() {
+                match file {
+                    FileId::Checkpoint { .. } | FileId::Archive { .. } => places.push((file, bytes.len() - 1)),
+                    FileId::Wal(_) if self.cfg.seed.is_multiple_of(3) => places.push((file, BLOCK_BYTES as usize)),
+                    _ => {}
+                }
+            }
+            for (file, at) in places {
+                node.disk.spoil(file, at);
+                self.stats.fault("rot-in-bookkeeping");
+            }
+        }
+    }
+
     /// Runs half of the load, and then flips the bits. With every second seed, all nodes also lose power.
     pub(crate) fn rot_everywhere(&mut self) {
         self.run_until(ms(self.cfg.seconds * 500));

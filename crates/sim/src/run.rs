@@ -47,6 +47,8 @@ pub fn run(cfg: &SimConfig) -> Outcome {
         world.run();
         if cfg.rot {
             world.await_healing();
+            world.rot_bookkeeping();
+            world.await_healing();
         }
         world.restore_onto_new_cluster();
     }));

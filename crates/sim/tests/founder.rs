@@ -130,15 +130,15 @@ fn pulled(founder: &mut LoneNode) -> Option<usize> {
 }
 
 #[test]
-fn a_checkpoint_that_rotted_ends_its_node_and_is_sent_to_nobody() {
+fn a_rotten_checkpoint_is_replaced_and_sent_to_nobody() {
     let mut founder = founder();
     assert!(pulled(&mut founder).is_some_and(|bytes| bytes > 100) && founder.stopped.is_none());
     let of_checkpoint = |salt| founder.disk.some_bit(salt).filter(|bit| bit.to_string().starts_with("Checkpoint"));
     let bit = (0..1_000).find_map(of_checkpoint).expect("there is one");
     assert!(founder.disk.flip(&bit));
-    assert_eq!(pulled(&mut founder), None);
-    let last_words = founder.last_words();
-    assert!(last_words.starts_with("checkpoint-0-1 is damaged at byte"), "{last_words}");
+    assert_eq!(pulled(&mut founder), Some(0));
+    founder.pass(3_000);
+    assert!(founder.stopped.is_none() && !founder.disk.is_rotten());
 }
 
 fn put(key: &str) -> Command {

@@ -9,7 +9,7 @@ use std::ops::Range;
 use bytes::{Buf, Bytes};
 use journal::{BLOCK_BYTES, DiskOpKind, Extent, FileId, salvage};
 
-use super::{Mending, Next, Step};
+use super::{Mending, Next, Step, patch};
 use crate::Outline;
 use crate::archive_file::{Builder, HEAD_BYTES, Parsed, parse};
 
@@ -106,6 +106,6 @@ impl Scan {
         if facts(&builder.archive_file) != facts(&mending.archive_file) || index.len() != len {
             return Err(RECORDS_DAMAGED);
         }
-        Ok((Step::Writing, DiskOpKind::Patch { file: mending.file(), offset, data: index.into() }))
+        Ok((Step::Writing, patch(mending.file(), offset, index.into())))
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! Afterwards a note replaces the file's header: "musterKT", the WAL segment's number u64, and the bytes of the
 //! remaining shares u64. Shares are never added, so the next process can tell from the note whether it has to trim
-//! again.
+//! again. `tar` and `rsync -a` copy the note but fill the holes, so a file that has none is trimmed in spite of it.
 
 use std::ops::Range;
 
@@ -17,9 +17,13 @@ use journal::{BLOCK_BYTES, DiskDone, DiskError, DiskOpKind, Extent, FileId};
 use crate::archive_file::{Index, Slot, parse_index};
 use crate::{Archive, Output, Purpose};
 
+/// Filled holes are punched again only if they may be this part of the file.
+const WASTE_SHARE: u64 = 16;
+
 #[derive(Clone, Copy, Debug)]
 enum Step {
     ReadingNote,
+    Measuring,
     ReadingIndex(FileId),
     Punching,
     WritingNote,
@@ -86,7 +90,15 @@ impl Archive {
         }
         match (trim.step, result) {
             (Step::ReadingNote, Ok(DiskDone::Data(found))) => {
-                if found != note(segment, self.pinned.files[&segment].shares.values().sum()) {
+                let used = self.pinned.files[&segment].shares.values().sum();
+                if found != note(segment, used) {
+                    self.read_next_index(trim);
+                } else if used < trim.file_bytes - trim.file_bytes / WASTE_SHARE {
+                    self.trim_on(trim, Step::Measuring, DiskOpKind::Measure { file: FileId::Pinned(segment) });
+                }
+            }
+            (Step::Measuring, Ok(DiskDone::Allocated(bytes))) => {
+                if bytes >= trim.file_bytes {
                     self.read_next_index(trim);
                 }
             }
@@ -99,7 +111,7 @@ impl Archive {
                 self.trim_on(trim, Step::WritingNote, write);
             }
             (Step::WritingNote, Ok(_)) => {}
-            (Step::ReadingNote | Step::ReadingIndex(_), _) | (_, Err(DiskError::Full)) => {
+            (Step::ReadingNote | Step::Measuring | Step::ReadingIndex(_), _) | (_, Err(DiskError::Full)) => {
                 self.pinned.failed = true;
                 self.pinned.changed.insert(segment);
             }

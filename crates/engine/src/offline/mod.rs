@@ -5,6 +5,7 @@
 
 mod contents;
 mod recover;
+mod salvage;
 mod survivor;
 mod sync_journal;
 
@@ -49,5 +50,5 @@ impl OfflineError {
 /// # Errors
 /// If the journal is damaged, or is not that of a member.
 pub fn inspect(node: NodeId, segment_bytes: u64, old: Vec<Hands<'_>>) -> Result<Survivor, OfflineError> {
-    survivor::read(node, &mut Journals::open(segment_bytes, old)?)
+    survivor::read(node, &mut Journals::open_remains(segment_bytes, old)?)
 }

@@ -30,7 +30,7 @@ pub fn recover(
     let kept = survivor.kept();
     let survival = Survival { node: survivor.node, store, recovery, kept: &kept, published: survivor.published, now };
     let (state, replicas) = survivor.metadata.recovered(survival);
-    let mut old = Journals::open(segment_bytes, old)?;
+    let mut old = Journals::open_remains(segment_bytes, old)?;
     let mut new = Journals::open(segment_bytes, new)?;
     if !new.groups().is_empty() {
         return Err(OfflineError::NotEmpty);

@@ -10,6 +10,7 @@ use stream::{BatchHeader, Partition};
 use wire::{Entry, EntryKind, Membership, MembershipChange, SnapshotMeta};
 
 use super::OfflineError;
+use super::salvage::UNKNOWN_REPLICA;
 use super::sync_journal::{Journals, SyncJournal};
 use crate::controllers::outbox::producer_id;
 use crate::errors::EntryError;
@@ -71,6 +72,10 @@ pub struct Survivor {
     pub partitions: BTreeMap<GroupId, Remains>,
     /// The last event of the outbox in its replica of the topic of events.
     pub published: u64,
+    /// It has only its checkpoints and its archive.
+    pub has_lost_wal: bool,
+    /// How many of its replicas are newer than its state, which therefore cannot name their topics.
+    pub unnamed: usize,
 }
 
 impl Survivor {
@@ -96,13 +101,26 @@ pub(super) fn read(node: NodeId, journals: &mut Journals<'_>) -> Result<Survivor
         return Err(OfflineError::NoMember(node));
     }
     let events = metadata.topics.get(EVENTS_TOPIC).and_then(|topic| topic.partitions.first()).copied();
-    let mut survivor =
-        Survivor { node, meta: LogEnd::of(found), membership, partitions: BTreeMap::new(), published: 0, metadata };
+    let mut survivor = Survivor {
+        node,
+        meta: LogEnd::of(found),
+        membership,
+        partitions: BTreeMap::new(),
+        published: 0,
+        has_lost_wal: journals.has_lost_wal(),
+        unnamed: groups.keys().filter(|group| group.0 > metadata.groups_given_out()).count(),
+        metadata,
+    };
     for record in survivor.metadata.partitions.clone().values() {
         // Under another id it is what the group had removed before.
         let mine = |replica: &&metadata::ReplicaRecord| replica.node == node;
         let Some(found) = groups.get(&record.group) else { continue };
-        if record.replicas.iter().find(mine).is_none_or(|mine| mine.replica != found.replica) {
+        if record
+            .replicas
+            .iter()
+            .find(mine)
+            .is_none_or(|mine| ![mine.replica, UNKNOWN_REPLICA].contains(&found.replica))
+        {
             continue;
         }
         let mut published = 0;

@@ -29,8 +29,25 @@ impl<'a> Journals<'a> {
     /// # Panics
     /// If no node has that many engines.
     pub fn open(segment_bytes: u64, hands: Vec<Hands<'a>>) -> Result<Journals<'a>, OfflineError> {
+        Journals::open_each(segment_bytes, hands, SyncJournal::open)
+    }
+
+    /// The same, but a journal that has lost its WAL is read as far as its checkpoints go.
+    pub fn open_remains(segment_bytes: u64, hands: Vec<Hands<'a>>) -> Result<Journals<'a>, OfflineError> {
+        Journals::open_each(segment_bytes, hands, SyncJournal::open_remains)
+    }
+
+    pub fn has_lost_wal(&self) -> bool {
+        self.all.iter().any(|journal| journal.has_lost_wal)
+    }
+
+    fn open_each(
+        segment_bytes: u64,
+        hands: Vec<Hands<'a>>,
+        open: fn(SyncJournal<'a>) -> Result<SyncJournal<'a>, OfflineError>,
+    ) -> Result<Journals<'a>, OfflineError> {
         let engines = Engines::new(hands.len()).expect("there are hands for each engine");
-        let all = hands.into_iter().map(|hands| SyncJournal::open(segment_bytes, hands));
+        let all = hands.into_iter().map(|hands| open(SyncJournal::new(segment_bytes, hands)));
         Ok(Journals { engines, all: all.collect::<Result<_, _>>()? })
     }
 
@@ -57,23 +74,47 @@ pub(super) struct SyncJournal<'a> {
     groups: Vec<RecoveredGroup>,
     archive: Archive,
     origins: BTreeMap<GroupId, Bytes>,
-    round: u64,
+    write_batch: u64,
+    /// The journal has not been started, and only checkpoint files and the archive are read.
+    has_lost_wal: bool,
     /// The file from which records were read last.
     last_read: Option<FileId>,
 }
 
 impl<'a> SyncJournal<'a> {
-    fn open(segment_bytes: u64, hands: Hands<'a>) -> Result<SyncJournal<'a>, OfflineError> {
-        let journal = Journal::new(JournalConfig { segment_bytes });
-        let (groups, archive, origins) = (Vec::new(), Archive::default(), BTreeMap::new());
-        let mut opened = SyncJournal { journal, hands, groups, archive, origins, round: 0, last_read: None };
-        opened.journal.start();
-        opened.run()?;
-        opened.archive.start(opened.journal.take_archive_files(), |_, _| true);
-        for at in 0..opened.groups.len() {
-            opened.find_archive(at)?;
+    fn new(segment_bytes: u64, hands: Hands<'a>) -> SyncJournal<'a> {
+        SyncJournal {
+            journal: Journal::new(JournalConfig { segment_bytes }),
+            hands,
+            groups: Vec::new(),
+            archive: Archive::default(),
+            origins: BTreeMap::new(),
+            write_batch: 0,
+            has_lost_wal: false,
+            last_read: None,
         }
-        Ok(opened)
+    }
+
+    fn open(mut self) -> Result<SyncJournal<'a>, OfflineError> {
+        self.journal.start();
+        self.run()?;
+        let files = self.journal.take_archive_files();
+        self.with_archive(files)
+    }
+
+    fn open_remains(mut self) -> Result<SyncJournal<'a>, OfflineError> {
+        let Ok(DiskDone::Listed(files)) = self.carry_out(DiskOpKind::List) else { return self.open() };
+        self.groups = super::salvage::replicas_without_wal(&files);
+        self.has_lost_wal = !self.groups.is_empty();
+        if self.has_lost_wal { self.with_archive(files) } else { self.open() }
+    }
+
+    fn with_archive(mut self, files: Vec<(FileId, u64)>) -> Result<SyncJournal<'a>, OfflineError> {
+        self.archive.start(files, |_, _| true);
+        for at in 0..self.groups.len() {
+            self.find_archive(at)?;
+        }
+        Ok(self)
     }
 
     /// Partitions with a checkpoint have their older entries in the archive: it is shown as a part of the log.
@@ -90,6 +131,7 @@ impl<'a> SyncJournal<'a> {
         }
         let checkpoint = archived.origin.meta.clone();
         self.groups[at] = RecoveredGroup { checkpoint_bytes: 0, checkpoint, ..archived.join(&found) };
+        self.groups[at].hard_state.term = found.hard_state.term.max(archived.meta.term);
         self.origins.insert(found.group, archived.origin.state);
         Ok(())
     }
@@ -196,6 +238,9 @@ impl<'a> SyncJournal<'a> {
 
     /// Entries from `low` on, at least one, at most up to `high`.
     pub fn read(&mut self, group: GroupId, low: u64, high: u64) -> Result<Vec<Entry>, OfflineError> {
+        if self.has_lost_wal {
+            return self.read_archive(group, low, high);
+        }
         if let Some(first) =
             self.journal.first_index(group).filter(|first| low < *first && !self.archive.files(group).is_empty())
         {
@@ -210,6 +255,13 @@ impl<'a> SyncJournal<'a> {
 
     /// The whole state of a group's checkpoint.
     pub fn read_checkpoint(&mut self, group: GroupId, bytes: u64) -> Result<Vec<u8>, OfflineError> {
+        if let Some(found) = self.groups.iter().find(|found| self.has_lost_wal && found.group == group) {
+            let file = FileId::Checkpoint { group, index: found.last_index };
+            return match self.carry_out(DiskOpKind::Read { file, offset: 0, len: bytes as usize }) {
+                Ok(DiskDone::Data(state)) => Ok(state.into()),
+                _ => Err(OfflineError::group(group, format!("{} cannot be read", file.name()))),
+            };
+        }
         let mut state = Vec::new();
         while (state.len() as u64) < bytes {
             self.journal.read_checkpoint(0, group, state.len() as u64, LOG_READ_BYTES_MAX);
@@ -232,8 +284,8 @@ impl<'a> SyncJournal<'a> {
     }
 
     pub fn append(&mut self, append: GroupAppend) -> Result<(), OfflineError> {
-        self.round += 1;
-        self.journal.append(WriteBatch { number: self.round, groups: vec![append] });
+        self.write_batch += 1;
+        self.journal.append(WriteBatch { number: self.write_batch, groups: vec![append] });
         self.run().map(drop)
     }
 
@@ -242,7 +294,7 @@ impl<'a> SyncJournal<'a> {
             self.journal.tick(Mono(0).plus(base::Millis(tick * DURABLE_MARK_IDLE.0)));
             self.run()?;
         }
-        match self.journal.durable_write_batch() == self.round {
+        match self.journal.durable_write_batch() == self.write_batch {
             true => Ok(()),
             false => Err(OfflineError::group(GroupId::META, "the new journal is not durable")),
         }

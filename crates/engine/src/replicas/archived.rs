@@ -96,6 +96,11 @@ impl Archived {
         Archived { origin, meta: birth.clone(), terms: Vec::new(), basis: 0, partition }
     }
 
+    /// The partition in a [`Self::snapshot`], if that can be read.
+    pub fn at(state: Bytes) -> Option<Archived> {
+        Some(Archived::read(&checkpoint_from(&state, &[]).ok()?).ok()?.0)
+    }
+
     /// Takes the next entry.
     pub fn apply(&mut self, entry: &Entry) -> Result<(), EntryError> {
         if entry.kind == EntryKind::Membership {

@@ -23,6 +23,8 @@ use crate::{Effect, Work, Worked};
 const PULLING: Millis = Millis(2_000);
 /// The log may grow to so many times what makes a checkpoint due, while somebody needs the last one.
 const OVERDUE: u64 = 4;
+/// A single node spends at most this on the checkpoints that keep its archive salvageable.
+const SALVAGE_BYTES_PER_MS: u64 = 100;
 
 /// What is under way with checkpoints.
 #[derive(Default)]
@@ -47,6 +49,12 @@ pub(crate) struct Checkpoints {
     only_measured: bool,
     /// One from another node, which is durable and being decoded: what it covers, and its bytes.
     installing: Option<(SnapshotMeta, u64)>,
+    /// The last checkpoint or an entry is damaged, so the next one must not wait, and retains no entry.
+    is_requested: bool,
+    /// More than keys has changed since the last checkpoint.
+    pub has_changed_objects: bool,
+    /// See [`Replicas::is_due_for_salvage`].
+    salvage_check_at: Mono,
 }
 
 impl Checkpoints {
@@ -60,6 +68,10 @@ impl Checkpoints {
         while self.recent.len() as u64 > keep || self.recent_bytes > META_CHECKPOINT_KEEP_BYTES {
             self.recent_bytes -= self.recent.pop_front().expect("an empty queue has no bytes");
         }
+    }
+
+    pub fn request(&mut self) {
+        self.is_requested = self.encoding.is_none() && self.writing.is_none();
     }
 
     /// One from another node takes the place of our own.
@@ -106,11 +118,14 @@ impl Replicas {
     /// Takes a checkpoint of `__meta` when its log has grown enough. State, index, term and membership are of one
     /// moment: the tables are cloned between two entries.
     pub fn drive_checkpoints(&mut self, peers: &Peers, now: Mono) {
-        let Checkpoints { bytes, entries, size, encoding, writing, .. } = &self.checkpoints;
+        let is_due_for_salvage = self.is_due_for_salvage(now);
+        let Checkpoints { bytes, entries, size, encoding, writing, is_requested, .. } = &self.checkpoints;
         // A large state is not written again for every small change to it.
         let enough = META_CHECKPOINT_BYTES.max(size / 2);
-        let freeing = self.keep_from_to_free_space(peers, now);
+        let freeing =
+            is_requested.then_some(self.metadata.applied + 1).or_else(|| self.keep_from_to_free_space(peers, now));
         let due = freeing.is_some()
+            || is_due_for_salvage
             || *bytes >= enough
             || *entries >= self.config.checkpoint_entries && *bytes >= size / 64
             || self.budget.is_due(self.config.checkpoint_bytes_max, now);
@@ -121,7 +136,7 @@ impl Replicas {
         let missing = self.lowest_missing(peers, now);
         // What somebody pulls is not replaced under its hands, and the log behind it stays: under load it would otherwise
         // begin anew each time, and never have a whole one.
-        let held = *bytes < enough * OVERDUE && self.checkpoint_is_needed(missing, now);
+        let held = !is_requested && *bytes < enough * OVERDUE && self.checkpoint_is_needed(missing, now);
         mark_if(Mark::CheckpointHeldBack, || held);
         if held && !self.budget.is_due(self.config.checkpoint_bytes_max, now) {
             return;
@@ -137,12 +152,25 @@ impl Replicas {
         self.checkpoints.encoding = Some((meta, keep_from));
         self.checkpoints.only_measured = held;
         if !held {
+            self.checkpoints.is_requested = false;
+            self.checkpoints.has_changed_objects = false;
             self.checkpoints.entries = 0;
             self.checkpoints.bytes = 0;
         }
         self.budget.encoding(now);
         let state = Box::new(self.metadata.clone());
         self.tell(News::Effect(Effect::Work(Work::Encode { index, state })));
+    }
+
+    /// If a single node loses its WAL, only the checkpoint says which topics its archive files belong to.
+    fn is_due_for_salvage(&mut self, now: Mono) -> bool {
+        let checkpoints = &mut self.checkpoints;
+        if self.metadata.nodes.len() > 1 || !checkpoints.has_changed_objects || now < checkpoints.salvage_check_at {
+            return false;
+        }
+        checkpoints.salvage_check_at =
+            now.plus(self.config.retention_check.max(Millis(checkpoints.size / SALVAGE_BYTES_PER_MS)));
+        !self.archive.is_empty() || self.config.engines != crate::Engines::ONE
     }
 
     /// The first entry to be retained behind a checkpoint that is taken so that the log can give back space: of those

@@ -9,7 +9,7 @@
 use archive::{Flaw, LostRecords};
 use base::simulation::{Mark, mark};
 use base::{ClusterVersion, ErrorCode, GroupId};
-use journal::ReadError;
+use journal::{DamagedRecord, ReadError};
 use metadata::Command;
 use stream::BatchHeader;
 use wire::{Entry, EntryKind};
@@ -51,6 +51,13 @@ impl DamagedBatch {
     }
 }
 
+impl From<DamagedRecord> for Damage {
+    fn from(record: DamagedRecord) -> Damage {
+        let flaw = Some(Flaw::Entry(record.index));
+        Damage { group: record.group, reason: record.to_string(), lost: None, flaw, term: record.term }
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Verdict {
     Repairing,
@@ -61,6 +68,17 @@ pub(super) enum Verdict {
 
 impl Replicas {
     pub(super) fn found_damage(&mut self, damage: &Damage) -> Verdict {
+        self.machine(damage.group).map_or(Verdict::Lost, |machine| machine.on_damage(self, damage))
+    }
+
+    /// Asks for a checkpoint that replaces the entries up to `through`, and the checkpoint before them.
+    pub(super) fn rewrite(&mut self, group: GroupId, through: u64, reason: &str) {
+        if self.upkeep.rewriter.request(group, through) {
+            self.warn(format!("damage in {} is being repaired from memory: {reason}", self.name_of(group)));
+        }
+    }
+
+    pub(super) fn repair_partition(&mut self, damage: &Damage) -> Verdict {
         let group = damage.group;
         let can_ask = self.metadata.cluster_version >= ClusterVersion::V5 && !self.other_holders(group).is_empty();
         let partition = self.groups.get_mut(&group).and_then(|group| group.as_partition_mut());
@@ -96,7 +114,23 @@ impl Replicas {
         Verdict::Retired
     }
 
+    /// Returns whether the damage is that of a whole record in the WAL, and new.
+    fn note_lost_in_wal(&mut self, damage: &Damage) -> bool {
+        match (self.partition_mut(damage.group), damage.lost, damage.flaw) {
+            (Some(partition), None, Some(Flaw::Entry(index))) => partition.lost_in_wal.insert(index),
+            _ => false,
+        }
+    }
+
     pub(super) fn lose(&mut self, damage: &Damage) {
+        if self.note_lost_in_wal(damage) {
+            return self.warn(format!(
+                "{}, and no sound copy is available. This node cannot start with that damage: keep it running, save what \
+                 you need of {}, and delete that topic",
+                damage.reason,
+                self.name_of(damage.group)
+            ));
+        }
         let Some(partition) = self.partition_mut(damage.group) else { return };
         let Some(lost) = damage.lost.filter(|lost| lost.first < lost.next) else { return };
         if lost.next > partition.start_offset() && partition.lost.insert(lost.first, lost).is_none() {
@@ -109,6 +143,9 @@ impl Replicas {
     }
 
     pub(super) fn name_of(&self, group: GroupId) -> String {
+        if group == GroupId::META {
+            return "the cluster's state".to_owned();
+        }
         self.metadata
             .partitions
             .get(&group)
@@ -128,10 +165,12 @@ impl Replicas {
     pub(super) fn read_failed(&mut self, token: u64, damage: Damage) {
         // Until entries can be repaired, the scrubbers could retire all replicas for damage that no reader has met.
         let can_wait = self.metadata.cluster_version < ClusterVersion::V5
-            && self.reads.is_probe(token)
+            && self.reads.is_optional(token)
+            && self.partition(damage.group).is_some()
             && matches!(damage.flaw, Some(Flaw::Entry(_)))
             && self.other_voters(damage.group) > 0;
         let verdict = if can_wait {
+            self.note_lost_in_wal(&damage);
             self.warn(format!(
                 "{} will be repaired at cluster version 5: {}",
                 self.name_of(damage.group),
@@ -144,11 +183,11 @@ impl Replicas {
         match (self.reads.end(token), verdict) {
             (Some(ReadFor::Raft { group, token }), _) => self.raft.entries_fetched(group, token, None),
             (Some(ReadFor::Cleaner(_)), _) => self.with_cleaner(|cleaner, cx| cleaner.on_piece_read(cx, token, None)),
-            (Some(ReadFor::Scrubber(group)), _) => {
+            (Some(ReadFor::Scrubber(_)), _) => {
                 let outcome = if verdict == Verdict::Repairing { Scrubbed::Repairing } else { Scrubbed::Unreadable };
-                let (upkeep, cx) = self.split();
-                upkeep.scrubber.on_read(&cx, token, group, outcome(damage.flaw));
+                self.scrubbed(outcome(damage.flaw));
             }
+            (Some(ReadFor::EntriesOfState(damaged, rebuild)), _) => self.on_entries_of_state(*damaged, rebuild, None),
             (Some(ReadFor::Consumer(origin, _)), Verdict::Lost) => {
                 self.consumer_read(origin, Err(ReadError::Damaged(damage.reason)))
             }
@@ -167,26 +206,12 @@ impl Replicas {
         }
     }
 
-    pub(super) fn on_scrubbed(&mut self, token: u64, group: GroupId, result: Result<Vec<Entry>, ReadError>) {
-        if let Err(ReadError::Damaged(reason)) = &result {
-            self.warn(format!("{}: {reason}, so this node may stop or fail to start: replace it", self.name_of(group)));
+    /// Starts the repair of an entry without which the WAL cannot be reused. If it is lost, the WAL grows. Stopping would be
+    /// worse, because the node could not start again.
+    pub(super) fn on_record_in_the_way(&mut self, record: DamagedRecord) {
+        if record.term.is_some() {
+            self.found_damage(&record.into());
         }
-        let sound = result.unwrap_or_default();
-        // Records that a failing disk has withheld for a while are not lost after all.
-        let batches = sound.iter().filter(|entry| entry.kind == EntryKind::Batch);
-        if let Some(partition) = self.partition_mut(group).filter(|partition| !partition.lost.is_empty()) {
-            for header in batches.filter_map(|entry| BatchHeader::read(&entry.data).ok()) {
-                partition.lost.retain(|_, lost| {
-                    if (header.base_offset..=header.last_offset()).contains(&lost.first) {
-                        lost.first = header.last_offset() + 1;
-                    }
-                    lost.first < lost.next
-                });
-            }
-        }
-        let outcome = sound.last().map_or(Scrubbed::Unreadable(None), |last| Scrubbed::SoundThrough(last.index));
-        let (upkeep, cx) = self.split();
-        upkeep.scrubber.on_read(&cx, token, group, outcome);
     }
 
     /// Cuts off a read before its first damaged batch. If nothing is left, the read fails and this returns `false`.

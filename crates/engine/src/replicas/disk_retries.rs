@@ -4,6 +4,8 @@
 //! damaged. A lasting error is usually one bad sector, which must not cost the whole megabyte around it. The archive's read is then
 //! repeated block by block, with zeros for the blocks that fail. Checksums then show exactly which records are damaged.
 //!
+//! A patch first reads its blocks. One that stays unreadable is replaced by zeros, which makes the disk replace its sector.
+//!
 //! A write that has failed is never repeated, except for lack of space: nobody knows what it has left on the disk.
 
 use std::collections::BTreeMap;
@@ -102,7 +104,8 @@ impl DiskRetries {
         let Some(mut watched) = self.watched.remove(&id) else { return Completion::Final(outcome) };
         // What is read from the WAL may be written again and its source recycled, which would make the zeros permanent.
         let may_have_zeros = id.0 >= archive::FIRST_OP && matches!(outcome, Err(DiskError::BadSector(_)));
-        let has_read_failed = outcome.is_err() && watched.kind.only_reads();
+        let has_read_failed = outcome.is_err() && watched.kind.only_reads()
+            || may_have_zeros && matches!(watched.kind, DiskOpKind::Patch { .. });
         let mut postpone = |pause: Millis, kind: DiskOpKind| {
             self.postponed.push((now.plus(pause), DiskOp { id, kind }));
             Completion::Postponed
@@ -116,10 +119,17 @@ impl DiskRetries {
                 watched.attempt = Attempt::Whole { failures: failures + 1 };
                 postpone(PAUSES[failures], watched.current())
             }
-            Attempt::Whole { .. } if has_read_failed && may_have_zeros => {
-                watched.attempt = Attempt::ByBlocks { data: Vec::new(), bad_blocks: 0 };
-                Completion::Continue(watched.current())
-            }
+            Attempt::Whole { .. } if may_have_zeros => match &mut watched.kind {
+                DiskOpKind::Read { .. } | DiskOpKind::ReadRecords { .. } => {
+                    watched.attempt = Attempt::ByBlocks { data: Vec::new(), bad_blocks: 0 };
+                    Completion::Continue(watched.current())
+                }
+                DiskOpKind::Patch { zeroes_bad_blocks, .. } if !*zeroes_bad_blocks => {
+                    *zeroes_bad_blocks = true;
+                    Completion::Continue(watched.current())
+                }
+                _ => Completion::Final(outcome),
+            },
             Attempt::Whole { .. } => Completion::Final(outcome),
         };
         if !matches!(completion, Completion::Final(_)) {
@@ -178,6 +188,21 @@ mod tests {
         let remove = DiskOpKind::Remove { file: FileId::Pinned(1) };
         assert!(run(OF_ARCHIVE, remove.clone(), |attempt, _| (attempt < 99).then_some(DiskError::Full)).is_ok());
         assert_eq!(run(OF_ARCHIVE, remove, |attempt, _| (attempt == 0).then(eio)), Err(eio()));
+    }
+
+    #[test]
+    fn a_patch_zeroes_only_a_block_that_stays_unreadable() {
+        let patch = |zeroes_bad_blocks| DiskOpKind::Patch {
+            file: FileId::Pinned(1),
+            offset: 0,
+            data: "x".into(),
+            zeroes_bad_blocks,
+        };
+        let mut retries = DiskRetries::default();
+        retries.watch(&DiskOp { id: OF_ARCHIVE, kind: patch(false) });
+        let mut fail = || retries.complete(OF_ARCHIVE, Err(eio()), Mono(0));
+        assert!(PAUSES.iter().all(|_| fail() == Completion::Postponed));
+        assert_eq!([fail(), fail()], [Completion::Continue(patch(true)), Completion::Final(Err(eio()))]);
     }
 
     #[test]

@@ -11,6 +11,8 @@ use wire::{Entry, EntryPull, RecordsPull};
 
 use super::disk_retries::Completion;
 use super::raft_io::Step;
+use super::state_records::DamagedState;
+use super::upkeep::StateRebuild;
 use super::{News, Replicas};
 use crate::Effect;
 use crate::limits::LOG_READS_FOR_OTHERS_MAX;
@@ -33,6 +35,10 @@ pub(crate) enum ReadFor {
         pull: EntryPull,
     },
     Scrubber(GroupId),
+    /// The state record before a damaged one.
+    BaseOfState(Box<DamagedState>),
+    /// The entries between the two.
+    EntriesOfState(Box<DamagedState>, StateRebuild),
     /// Compaction.
     Cleaner(GroupId),
     /// Our compacted records, for a replica that lacks them.
@@ -75,6 +81,7 @@ impl ReadFor {
             | ReadFor::Raft { group, .. }
             | ReadFor::Load { group, .. }
             | ReadFor::Serve { group, .. } => group,
+            ReadFor::BaseOfState(ref damaged) | ReadFor::EntriesOfState(ref damaged, _) => damaged.group,
             ReadFor::ServeRecords { pull, .. } => pull.group,
             ReadFor::ServeEntry { pull, .. } => pull.group,
         }
@@ -105,8 +112,11 @@ impl Reads {
     }
 
     /// Whether this node can do without the result.
-    pub fn is_probe(&self, token: u64) -> bool {
-        matches!(self.under_way.get(&token), Some(ReadFor::Scrubber(_) | ReadFor::ServeEntry { .. }))
+    pub fn is_optional(&self, token: u64) -> bool {
+        matches!(
+            self.under_way.get(&token),
+            Some(ReadFor::Scrubber(_) | ReadFor::EntriesOfState(..) | ReadFor::ServeEntry { .. })
+        )
     }
 
     /// How many there are.
@@ -125,6 +135,9 @@ impl Reads {
 fn with_remedy(error: &journal::JournalError) -> String {
     let alone = match error {
         journal::JournalError::Shortened { .. } => ", or go on without those writes with `muster recover`",
+        journal::JournalError::Corrupt { file, offset: 0, .. } if file.starts_with("wal-") => {
+            ", or see what `muster recover` can save"
+        }
         journal::JournalError::Corrupt { .. } => "; `muster log inspect` shows what can still be read",
         journal::JournalError::Disk { .. } | journal::JournalError::NewerFormat { .. } => return error.to_string(),
     };
@@ -177,6 +190,8 @@ impl Replicas {
             }
             Output::Persisted { write_batch } => self.persisted(write_batch, now),
             Output::Read { token, result, verified } => self.log_was_read(token, result, verified),
+            Output::MoveBlocked(record) => self.on_record_in_the_way(record),
+            Output::FramesVerified(verified) => self.on_frames_scrubbed(&verified),
             Output::Retired { segment, bytes } => self.archive.retired(segment, bytes),
             Output::CheckpointDone { group, index } => self.checkpoint_done(group, index, now),
             Output::CheckpointRead { token, result } => self.checkpoint_was_read(token, result, now),
@@ -233,6 +248,14 @@ impl Replicas {
     }
 
     pub(super) fn log_was_read(&mut self, token: u64, mut result: Result<Vec<Entry>, ReadError>, verified: bool) {
+        if let Err(ReadError::Record(record)) = result {
+            if self.upkeep.archiver.awaits(token).is_some() {
+                self.upkeep.archiver.stop(&mut self.archive, record.group);
+                self.on_record_in_the_way(record);
+            } else if record.term.is_some() {
+                return self.read_failed(token, record.into());
+            }
+        }
         if !verified
             && let Some(reader) = self.reads.under_way.get(&token)
             && let Ok(entries) = &mut result
@@ -256,7 +279,10 @@ impl Replicas {
                 self.raft.entries_fetched(group, token, result.ok());
             }
             (Some(ReadFor::Archive(_)), Ok(entries)) => self.on_read_for_archiver(token, entries, verified),
-            (Some(ReadFor::Scrubber(group)), result) => self.on_scrubbed(token, group, result),
+            (Some(ReadFor::Scrubber(group)), result) => self.on_entries_scrubbed(group, result),
+            (Some(ReadFor::EntriesOfState(damaged, rebuild)), result) => {
+                self.on_entries_of_state(*damaged, rebuild, result.ok())
+            }
             (Some(ReadFor::ServeEntry { to, pull }), result) => self.serve_entry(to, pull, result),
             (Some(ReadFor::Cleaner(_)), result) => {
                 self.with_cleaner(|cleaner, cx| cleaner.on_piece_read(cx, token, result.ok()))
@@ -268,7 +294,14 @@ impl Replicas {
     }
 
     fn checkpoint_was_read(&mut self, token: u64, result: Result<CheckpointPart, ReadError>, now: Now) {
-        match (self.reads.end(token), result) {
+        let reader = self.reads.end(token);
+        if let (Some(reader), Err(ReadError::Damaged(reason))) = (&reader, &result)
+            && let Some(checkpoint) = self.journal.checkpoint_of(reader.group())
+        {
+            self.rewrite(reader.group(), checkpoint.index + 1, reason);
+        }
+        match (reader, result) {
+            (Some(ReadFor::Scrubber(_)), result) => self.on_checkpoint_scrubbed(result.ok()),
             (Some(ReadFor::Load { group, loaded }), Ok(part)) => self.load_part(group, loaded, &part, now),
             (Some(ReadFor::Load { group, .. }), Err(error)) => {
                 self.fatal(format!("the checkpoint of group {group} cannot be read: {error}"));

@@ -9,7 +9,7 @@ use multiraft::GroupInit;
 use wire::{HardState, Membership, SnapshotMeta};
 
 use super::group::{Group, GroupStage};
-use super::{Machine, News, PartitionReplica, Replicas};
+use super::{Machine, News, Replicas};
 
 /// Index and term of the checkpoint that every group is born with.
 const BIRTH: u64 = 1;
@@ -138,17 +138,17 @@ impl Replicas {
             self.remove_group(group);
         }
         for (group, replica) in wanted {
-            self.start_partition(group, replica, current, now);
+            self.start_replica(group, replica, current, now);
         }
         mark_if(Mark::ReplicaParked, || !self.recovered.is_empty());
     }
 
-    fn start_partition(&mut self, group: GroupId, replica: ReplicaId, current: bool, now: Now) {
+    fn start_replica(&mut self, group: GroupId, replica: ReplicaId, current: bool, now: Now) {
         if self.removing.contains(&group) {
             return; // Its predecessor's removal is under way; then the table is looked at again.
         }
         let Some(record) = self.metadata.partitions.get(&group) else { return };
-        let machine = Machine::Partition(Box::new(PartitionReplica::new(record.epoch_base, self.spans_of(group))));
+        let machine = Machine::placed(self, record);
         let born = record.born.clone();
         match self.recovered.remove(&group) {
             Some(recovered) if recovered.replica == replica => self.recover_group(recovered, machine, now),

@@ -2,17 +2,21 @@
 //!
 //! All groups elect leaders, append to the WAL, replay it and pull checkpoints in the same way. They differ in what an entry
 //! and a checkpoint mean. The common code reaches those differences through [`StateMachine`], so a further kind of group
-//! needs a variant of [`Machine`] for its state, and a file in `machine/`.
+//! needs a variant of [`Machine`] for its state, and a file in `machine/`. Its replicas are placed by a
+//! [`PartitionRecord`], as those of coordinators are.
 
 mod meta;
 mod partition;
 
 use base::{GroupId, Mono, NodeId, Now};
 use bytes::Bytes;
+use metadata::PartitionRecord;
 use wire::{CheckpointPull, Entry, SnapshotMeta, WireError};
 
+use super::damage::Verdict;
 use super::partition::PartitionReplica;
 use super::pulls::Pull;
+use super::upkeep::Damage;
 use super::{AppliedCommand, Replicas};
 
 /// The state to which a replica's entries are applied.
@@ -23,6 +27,11 @@ pub(crate) enum Machine {
 }
 
 impl Machine {
+    /// The empty state of a group that the tables of `__meta` have placed on this node.
+    pub(super) fn placed(replicas: &Replicas, record: &PartitionRecord) -> Machine {
+        Machine::Partition(Box::new(PartitionReplica::new(record.epoch_base, replicas.spans_of(record.group))))
+    }
+
     pub(super) fn kind(&self) -> &'static dyn StateMachine {
         match self {
             Machine::Meta => &meta::MetaMachine,
@@ -56,6 +65,12 @@ pub(super) trait StateMachine {
 
     /// The WAL has been replayed, and Raft runs the replica.
     fn on_replayed(&self, replicas: &mut Replicas, group: GroupId);
+
+    /// Takes a checkpoint soon, which lets the WAL forget the applied entries.
+    fn request_checkpoint(&self, replicas: &mut Replicas, group: GroupId);
+
+    /// A read has met damaged entries.
+    fn on_damage(&self, replicas: &mut Replicas, damage: &Damage) -> Verdict;
 
     /// A checkpoint that the replica has taken itself is durable.
     fn on_checkpoint_durable(&self, replicas: &mut Replicas, group: GroupId, index: u64);

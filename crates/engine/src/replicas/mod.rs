@@ -24,7 +24,9 @@ mod raft_io;
 mod repairs;
 mod replay;
 mod retention;
+mod scrubbing;
 mod spans;
+mod state_records;
 mod stats;
 mod upkeep;
 
@@ -95,7 +97,7 @@ pub(crate) enum News {
     },
     /// A replica cannot read records that others have.
     Damaged(GroupId, ReplicaId),
-    /// A partition needs another entry, whatever it says.
+    /// A group needs another entry, whatever it says.
     EntryWanted(GroupId),
     /// A coordinator here has a transaction end in a partition.
     EndTransaction {

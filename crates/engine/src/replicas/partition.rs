@@ -1,6 +1,6 @@
 //! All that a replica of a partition keeps in memory, beside what every Raft group has.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use archive::{ArchiveFile, LostRecords};
 use base::Mono;
@@ -46,6 +46,8 @@ pub(crate) struct PartitionReplica {
     pub is_replay_stalled: bool,
     /// The records that no replica can read, by their first offset.
     pub lost: BTreeMap<i64, LostRecords>,
+    /// The entries whose records in the WAL cannot be read at all, so that their offsets are not known.
+    pub lost_in_wal: BTreeSet<u64>,
     /// On the leader: the time of the last search for idle producers, and the partition's end at that time.
     pub looked: Option<(Mono, i64)>,
     /// On the leader of a coordinating partition: the coordinator.
@@ -64,6 +66,7 @@ impl PartitionReplica {
             health: Health::Sound,
             is_replay_stalled: false,
             lost: BTreeMap::new(),
+            lost_in_wal: BTreeSet::new(),
             looked: None,
             coordinating: None,
             update: Update { reset: Some(0), ..Update::default() },
@@ -141,6 +144,7 @@ impl PartitionReplica {
             compacted: file.is_compacted(),
         };
         self.update.archived = Some(files.iter().map(range).collect());
+        self.lost_in_wal.retain(|index| *index > archived.meta.index);
         self.outlines.forget_through(archived.meta.index);
         self.spans.forget_below(archived.partition.next_offset());
         let start = self.start_offset();

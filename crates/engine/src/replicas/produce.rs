@@ -278,6 +278,8 @@ impl Replicas {
                 })
             }
             Err(ReadError::Damaged(reason)) => Err(error(ErrorCode::Corrupt, reason)),
+            // The entry has moved since, and all clients try again after this error.
+            Err(ReadError::Record(record)) => Err(error(ErrorCode::NotLeader, record.to_string())),
             Err(reason) => Err(error(ErrorCode::OffsetOutOfRange, reason.to_string())),
         };
         self.answer(origin, outcome);

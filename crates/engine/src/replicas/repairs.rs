@@ -25,7 +25,7 @@ impl Replicas {
     fn store_substitutes(&mut self, id: GroupId) {
         let (upkeep, cx) = self.split();
         let (Some(repair), Some((group, partition))) = (upkeep.repairs.get_mut(&id), cx.partition(id)) else { return };
-        for entry in repair.take_substitutes_before(partition.archived_through() + 1) {
+        while let Some(entry) = repair.take_substitute_before(partition.archived_through() + 1) {
             if partition.archived_term(entry.index) == Some(entry.term) {
                 upkeep.mendings += 1;
                 repair.keep_until_mended(upkeep.mendings, entry.clone());
@@ -33,7 +33,11 @@ impl Replicas {
             }
         }
         let is_movable = cx.archivable(id).is_some() && upkeep.archiver.archiving() != Some(id);
-        if is_movable && repair.first_substitute().is_some_and(|index| index <= group.applied) {
+        if is_movable
+            && repair
+                .first_substitute()
+                .is_some_and(|index| index > partition.archived_through() && index <= group.applied)
+        {
             upkeep.archiver.request(id);
         }
     }
@@ -47,6 +51,9 @@ impl Replicas {
     }
 
     pub(super) fn on_mended(&mut self, group: GroupId, token: u64, result: &Result<(), String>, now: Now) {
+        if let Err(reason) = result {
+            self.warn(format!("a repair of {} could not be stored: {reason}", self.name_of(group)));
+        }
         self.with_repair(group, now, |repair, _, _| repair.on_mended(token, result, now.mono));
     }
 
@@ -72,6 +79,17 @@ impl Replicas {
                 }
                 RepairEffect::Repaired(damage) => {
                     mark(Mark::DamageRepaired);
+                    if let Some(entry) = self.upkeep.repairs.get(&group).and_then(|it| it.substitute_for(damage.flaw?))
+                    {
+                        self.journal.substitute(group, entry.clone());
+                        if let Some(partition) = self.groups.get_mut(&group).and_then(|it| it.as_partition_mut()) {
+                            partition.lost_in_wal.remove(&entry.index);
+                        }
+                        // Recovery gets past a damaged batch, whose offsets are known, but past no other damage.
+                        if damage.lost.is_none() {
+                            self.upkeep.sweep.request_at_once();
+                        }
+                    }
                     if let (Some(partition), Some(lost)) = (self.partition_mut(group), damage.lost) {
                         partition.lost.remove(&lost.first);
                     }
@@ -88,7 +106,13 @@ impl Replicas {
                     }
                     self.warn(format!("{} waits for a sound copy: {}", self.name_of(group), damage.reason));
                 }
-                RepairEffect::Lost(damage) => self.lose(&damage),
+                RepairEffect::Lost(damage) => {
+                    // An overdue repair has listed the records already, but has not reported them as lost.
+                    if let (Some(partition), Some(lost)) = (self.partition_mut(group), damage.lost) {
+                        partition.lost.remove(&lost.first);
+                    }
+                    self.lose(&damage);
+                }
                 RepairEffect::Rebuild(damage) => _ = self.give_up_replica(&damage),
             }
         }
@@ -142,6 +166,8 @@ impl Replicas {
                 let is_compacted_away = entry.is_none();
                 (entry, is_compacted_away)
             }
+            // The entry has moved since, so the other node has to ask again.
+            Err(ReadError::Record(_)) => return,
             Err(error) => (None, matches!(error, ReadError::Compacted(_))),
         };
         self.tell(News::Tell(to, PeerMessage::EntryCopy(EntryCopy { pull, entry, is_superseded })));

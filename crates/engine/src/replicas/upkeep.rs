@@ -1,11 +1,12 @@
-//! The background work on stored records, and the only place where its parts meet.
+//! The background work on stored records: this module drives its parts, and carries out their effects.
 //!
 //! | part | problem |
 //! |---|---|
 //! | [`archiver`] | The shared WAL can only be reused once old entries have left it. |
 //! | [`cleaner`] | A compacted topic needs only the last record of each key. |
 //! | [`sweep`] | Deleted bytes would stay in idle and recycled WAL segments. |
-//! | [`scrubber`] | Damage in records that nobody reads would go unnoticed. |
+//! | [`scrubber`] | Damage that nobody reads would go unnoticed. [`super::scrubbing`] carries out its effects. |
+//! | [`rewriter`] | A damaged checkpoint would stop the next start. |
 //! | [`repair`] | A damaged entry must not cost its replica. [`super::repairs`] carries out its effects. |
 //!
 //! Each part owns its state. It reads the replicas and queues disk work through a [`Context`]. What it needs to know of another
@@ -16,7 +17,9 @@ mod cleaner;
 mod context;
 mod density;
 mod repair;
+mod rewriter;
 mod scrubber;
+mod state_rebuild;
 mod sweep;
 #[cfg(test)]
 mod tests;
@@ -26,7 +29,6 @@ use std::collections::BTreeMap;
 use archive::Flaw;
 use base::simulation::{Plant, planted};
 use base::{ClusterVersion, GroupId, Millis, Mono, Now};
-use bytes::Bytes;
 use journal::ReadError;
 use multiraft::ReplicaProgress;
 use wire::Entry;
@@ -36,11 +38,13 @@ use self::cleaner::{Cleaner, CleanerEffect, CleanerInput};
 use self::context::Context;
 pub use self::density::Density;
 pub(super) use self::repair::{Damage, Repair, RepairEffect, RepairInput};
-pub(super) use self::scrubber::Scrubbed;
+use self::rewriter::{LogRange, Rewriter, RewriterEffect};
 use self::scrubber::Scrubber;
+pub(super) use self::scrubber::{Piece, Scrubbed, ScrubberEffect, ScrubberInput};
+pub(super) use self::state_rebuild::{Rebuilt, StateRebuild};
 use self::sweep::{Sweep, SweepEffect, SweepInput};
 use super::archived::Archived;
-use super::journal_io::ReadFor;
+use super::state_records::DamagedState;
 use super::{Group, News, Replicas};
 use crate::Effect;
 use crate::limits::ERASURE_DELAY_CHECKS;
@@ -52,6 +56,7 @@ pub(super) struct Upkeep {
     pub cleaner: Cleaner,
     pub sweep: Sweep,
     pub scrubber: Scrubber,
+    pub rewriter: Rewriter,
     /// Only for replicas that have had damage.
     pub repairs: BTreeMap<GroupId, Repair>,
     /// The token of the last mending.
@@ -67,6 +72,7 @@ impl Replicas {
     /// Lets each part take its next step. Their delays are multiples of `check`, the interval of retention.
     pub fn drive_upkeep(&mut self, peers: &Peers, check: Millis, now: Now) {
         self.drive_repairs(now);
+        self.drive_rewriter(now.mono);
         self.drive_cleaner(peers, check, now);
         self.archive.tend_pinned(now.mono, Millis(check.0 * ERASURE_DELAY_CHECKS), self.journal.is_short_of_space());
         // Release 0.1.0 knows no checkpoints of partitions.
@@ -74,10 +80,23 @@ impl Replicas {
             return;
         }
         self.drive_sweep(check, now.mono);
-        let (upkeep, mut cx) = self.split();
-        upkeep.scrubber.drive(&mut cx, check, now.mono);
-        let compacting = upkeep.cleaner.compacting();
+        self.drive_scrubber(check, now.mono);
+        let compacting = self.upkeep.cleaner.compacting();
         self.with_archiver(|archiver, cx| archiver.drive(cx, compacting, now.mono));
+    }
+
+    fn drive_rewriter(&mut self, now: Mono) {
+        let log_of = |group| {
+            Some(LogRange { first: self.journal.first_index(group)?, applied: self.groups.get(&group)?.applied })
+        };
+        for effect in self.upkeep.rewriter.drive(now, log_of) {
+            match effect {
+                RewriterEffect::AppendEntry(group) => self.tell(News::EntryWanted(group)),
+                RewriterEffect::TakeCheckpoint(group) => {
+                    self.groups[&group].machine.kind().request_checkpoint(self, group)
+                }
+            }
+        }
     }
 
     fn drive_cleaner(&mut self, peers: &Peers, check: Millis, now: Now) {
@@ -210,11 +229,13 @@ impl Replicas {
             archive::Output::Drafted(group) => self.drafted(group, now.mono),
             archive::Output::Read { token, entries, verified } => self.log_was_read(token, Ok(entries), verified),
             archive::Output::Deleted { token, low } => self.log_was_read(token, Err(ReadError::Compacted(low)), false),
-            archive::Output::State { token, state } => self.on_state_read(token, state),
+            archive::Output::State { token, state } => self.on_state_read(token, Ok(state)),
+            archive::Output::StateDamaged { token, group, first, reason } => {
+                self.on_state_damaged(DamagedState { token, group, first, reason });
+            }
             archive::Output::Removed(group) => self.removed(group),
             archive::Output::Unreadable { token, reason, .. } if self.upkeep.archiver.awaits(token).is_some() => {
-                self.reads.end(token);
-                self.with_archiver(|archiver, cx| archiver.on_base_state_read(cx, token, Err(reason)));
+                self.on_state_read(token, Err(reason));
             }
             archive::Output::Unreadable { token, group, reason, lost, flaw } => {
                 let term = match (flaw, self.partition(group)) {
@@ -226,13 +247,6 @@ impl Replicas {
             archive::Output::Failed(reason) => self.fatal(format!("the archive cannot be written: {reason}")),
         }
         true
-    }
-
-    fn on_state_read(&mut self, token: u64, state: Bytes) {
-        match self.reads.end(token) {
-            Some(ReadFor::Cleaner(_)) => self.with_cleaner(|cleaner, cx| cleaner.on_state_read(cx, token, state)),
-            _ => self.with_archiver(|archiver, cx| archiver.on_base_state_read(cx, token, Ok(state))),
-        }
     }
 
     pub(super) fn on_read_for_archiver(&mut self, token: u64, entries: Vec<Entry>, verified: bool) {

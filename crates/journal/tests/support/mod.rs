@@ -119,7 +119,9 @@ impl FakeDisk {
                 let data = vec![vec![0; (hole.end - hole.start) as usize].into()];
                 self.run(&DiskOpKind::Write { file: *file, offset: hole.start, data, sync: true }, random)
             }),
-            DiskOpKind::Patch { file, offset, data } => self
+            DiskOpKind::Uncache { .. } => Ok(DiskDone::Done),
+            DiskOpKind::Measure { .. } => Ok(DiskDone::Allocated(0)),
+            DiskOpKind::Patch { file, offset, data, .. } => self
                 .run(&DiskOpKind::Write { file: *file, offset: *offset, data: vec![data.clone()], sync: true }, random),
             DiskOpKind::Write { file, offset, data, sync } => {
                 let id = *self.visible.get(file).ok_or_else(|| missing(file))?;
@@ -167,6 +169,7 @@ impl FakeDisk {
                     }
                 }
             }
+            DiskOpKind::Uncache { .. } | DiskOpKind::Measure { .. } => {}
             DiskOpKind::Patch { .. } => unreachable!("the journal patches nothing"),
             DiskOpKind::Write { file, offset, data, .. } => {
                 let Some(id) = self.visible.get(file).copied() else { return };

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{FallocateFlags, IFlags, fallocate, ioctl_getflags, ioctl_setflags};
 
-const BTRFS: u32 = 0x9123_683e;
+pub(crate) const BTRFS: u32 = 0x9123_683e;
 const RESERVE_BYTES: u64 = 32 << 20;
 
 pub(crate) fn is_btrfs(dir: &Path) -> bool {

@@ -7,7 +7,7 @@ use std::num::NonZero;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use journal::{DiskDone, DiskError, DiskOpKind, FileId, RecordCheck};
@@ -26,9 +26,6 @@ pub(super) const PIECE_BYTES: usize = 256 << 10;
 /// Smaller reads of a segment go through the page cache, because their blocks hold other records too.
 const DIRECT_READ_BYTES_MIN: usize = 64 << 10;
 
-/// A block is given up only if it cannot be read after any of these pauses.
-const PROBE_PAUSES_MS: [u64; 4] = [0, 50, 200, 800];
-
 /// A way to open a file.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Access {
@@ -41,8 +38,8 @@ pub(super) enum Access {
 pub(crate) struct Files {
     pub(super) dir: PathBuf,
     open: Mutex<HashMap<(FileId, Access), Arc<File>>>,
-    /// The file system has refused direct I/O.
-    pub(super) only_cached: AtomicBool,
+    /// The file system has refused direct I/O. It is tried again once this WAL segment is open.
+    pub(super) direct_from: AtomicU64,
     /// The newest segment that was written to.
     open_segment: AtomicU64,
     pub(super) rounds: Rounds,
@@ -54,7 +51,7 @@ impl Files {
         Files {
             dir: dir.to_path_buf(),
             open: Mutex::default(),
-            only_cached: false.into(),
+            direct_from: 0.into(),
             open_segment: 0.into(),
             rounds: Rounds::default(),
         }
@@ -62,6 +59,11 @@ impl Files {
 
     /// Does it, and comes back when it is done.
     pub fn carry_out(&self, kind: &DiskOpKind) -> Result<DiskDone, DiskError> {
+        if let DiskOpKind::Patch { file, offset, data, zeroes_bad_blocks: false } = kind
+            && let Some(block) = self.bad_blocks(*file, *offset, data.len()).next()
+        {
+            return Err(DiskError::BadSector(format!("{kind}: the block at {block} cannot be read")));
+        }
         self.attempt(kind).map_err(|error| self.describe(kind, &error))
     }
 
@@ -73,12 +75,22 @@ impl Files {
     fn attempt(&self, kind: &DiskOpKind) -> io::Result<DiskDone> {
         match kind {
             DiskOpKind::List => return self.list().map(DiskDone::Listed),
+            // Whoever reads the header wants to know what the next start will find.
+            DiskOpKind::Read { file: file @ FileId::Wal(_), offset: 0, .. } if !self.path(*file).try_exists()? => {
+                return Err(ErrorKind::NotFound.into());
+            }
             DiskOpKind::Read { file, offset, len } => return self.read(*file, *offset, *len).map(DiskDone::Data),
             DiskOpKind::ReadRecords { file, offset, len, check } => {
                 return Ok(check.run(self.read_records(*file, *offset, *len, check)?));
             }
             DiskOpKind::Write { file, offset, data, sync } => self.write(*file, *offset, data, *sync)?,
-            DiskOpKind::Patch { file, offset, data } => self.patch(*file, *offset, data)?,
+            DiskOpKind::Patch { file, offset, data, zeroes_bad_blocks } => {
+                self.patch(*file, *offset, data, *zeroes_bad_blocks)?
+            }
+            DiskOpKind::Uncache { file } => self.uncache(*file),
+            DiskOpKind::Measure { file } => {
+                return Ok(DiskDone::Allocated(self.path(*file).metadata()?.blocks() * 512));
+            }
             DiskOpKind::Create { file, len } => self.create(*file, *len, true)?,
             DiskOpKind::Allocate { file, len } => self.create(*file, *len, false)?,
             DiskOpKind::Rename { from, to } => self.rename(*from, *to)?,
@@ -153,6 +165,10 @@ impl Files {
         drop(closed);
     }
 
+    pub(super) fn is_only_cached(&self) -> bool {
+        self.open_segment.load(Ordering::Relaxed) < self.direct_from.load(Ordering::Relaxed)
+    }
+
     /// Uses the file past the page cache. `None`: the file system has no direct I/O, or larger blocks.
     fn directly<T>(
         &self,
@@ -160,12 +176,13 @@ impl Files {
         access: Access,
         with: impl FnOnce(&File) -> io::Result<T>,
     ) -> Option<io::Result<T>> {
-        if self.only_cached.load(Ordering::Relaxed) {
+        if self.is_only_cached() {
             return None;
         }
         let result = self.opened(file, access).and_then(|open| with(&open));
         let refused = result.as_ref().is_err_and(|error| error.kind() == ErrorKind::InvalidInput);
-        if refused && !self.only_cached.swap(true, Ordering::Relaxed) {
+        if refused && self.direct_from.fetch_max(self.open_segment.load(Ordering::Relaxed) + 1, Ordering::Relaxed) == 0
+        {
             tracing::warn!(dir = %self.dir.display(), "the file system refuses direct I/O: using the page cache");
         }
         (!refused).then_some(result)
@@ -181,18 +198,30 @@ impl Files {
         }
     }
 
+    fn uncache(&self, file: FileId) {
+        match File::open(self.path(file)) {
+            Ok(open) => _ = fadvise(&open, 0, None, Advice::DontNeed),
+            // A descriptor would hide that somebody has deleted the file, until the next start fails.
+            Err(_) if !matches!(file, FileId::Wal(_)) => self.close(file),
+            // The entries of a deleted WAL segment can still be moved through its descriptor.
+            Err(_) => {}
+        }
+    }
+
+    /// The offsets of the unreadable blocks among these bytes.
+    fn bad_blocks(&self, file: FileId, offset: u64, len: usize) -> impl Iterator<Item = u64> {
+        let blocks = (offset - offset % BLOCK as u64..offset + len as u64).step_by(BLOCK);
+        blocks.filter(move |block| self.read(file, *block, BLOCK).is_err_and(|error| is_bad_sector(&error)))
+    }
+
     /// The kernel cannot change a part of a block that it cannot read. Such a block is first replaced by zeros, which also makes
     /// the disk replace its sector. The other records in it are then repaired like this one.
-    fn patch(&self, file: FileId, offset: u64, data: &Bytes) -> io::Result<()> {
+    fn patch(&self, file: FileId, offset: u64, data: &Bytes, zeroes_bad_blocks: bool) -> io::Result<()> {
         let cached = self.opened(file, Access::Cached)?;
         let zeros = [Bytes::from_static(&[0; BLOCK])];
-        for block in (offset - offset % BLOCK as u64..offset + data.len() as u64).step_by(BLOCK) {
-            let stays_unreadable = PROBE_PAUSES_MS.into_iter().all(|pause| {
-                std::thread::sleep(std::time::Duration::from_millis(pause));
-                self.read(file, block, BLOCK).is_err_and(|error| is_bad_sector(&error))
-            });
+        for block in self.bad_blocks(file, offset, data.len()).filter(|_| zeroes_bad_blocks) {
             // Recovery may still read a segment that has its first name, and would take zeros for its end.
-            if stays_unreadable && cached.metadata()?.nlink() == 1 {
+            if cached.metadata()?.nlink() == 1 {
                 let write = |direct: &File| direct::write((&cached, direct), block, &zeros, BLOCK, || ());
                 self.directly(file, Access::Direct, write).unwrap_or_else(|| write_cached(&cached, block, &zeros))?;
             }

@@ -5,6 +5,7 @@ mod direct;
 mod files;
 mod late_writes;
 mod ring;
+mod sectors;
 mod space;
 #[cfg(test)]
 mod tests;
@@ -24,9 +25,10 @@ use runtime::{Counter, Histogram, LATENCY_BUCKETS_S, Registry};
 
 use tokio::sync::mpsc;
 
-pub(crate) use self::copy_on_write::is_btrfs;
+pub(crate) use self::copy_on_write::{BTRFS, is_btrfs};
 pub(crate) use self::files::Files;
 pub(crate) use self::late_writes::wait_for_late_writes;
+pub(crate) use self::sectors::large_sector_warning;
 use crate::error::NodeError;
 
 /// Threads for the log: a spare that is being made, one that is being removed, checkpoints and reads.
@@ -128,6 +130,9 @@ impl Disk {
             tracing::warn!(%error, dir = %dir.display(), "cannot turn copy-on-write off: run `chattr +C` on this directory");
         }
         copy_on_write::take_reserve(dir);
+        if let Some(warning) = large_sector_warning(dir) {
+            tracing::warn!("{warning}");
+        }
         let files = Arc::new(Files::of(dir));
         let disk = Disk {
             rings: Arc::default(),
@@ -217,7 +222,13 @@ impl Lane {
 
     /// The free space, at the start and whenever files have come or gone.
     fn space_after(&self, kind: &DiskOpKind) -> Option<Event> {
-        if matches!(kind, DiskOpKind::Read { .. } | DiskOpKind::ReadRecords { .. } | DiskOpKind::Write { .. }) {
+        if matches!(
+            kind,
+            DiskOpKind::Read { .. }
+                | DiskOpKind::ReadRecords { .. }
+                | DiskOpKind::Write { .. }
+                | DiskOpKind::Uncache { .. }
+        ) {
             return None;
         }
         let space = rustix::fs::statvfs(&self.files.dir).ok()?;

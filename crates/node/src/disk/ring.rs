@@ -2,7 +2,6 @@
 //! to its answer. Any write that the ring cannot do goes to the threads for rounds.
 
 use std::convert::Infallible;
-use std::sync::atomic::Ordering;
 use std::thread::{ThreadId, current};
 use std::time::{Duration, Instant};
 
@@ -85,7 +84,7 @@ async fn write(
     use std::io::ErrorKind::{Interrupted, InvalidInput, StorageFull, Unsupported, WouldBlock};
 
     let DiskOpKind::Write { file, offset, data, .. } = kind else { return Ok(None) };
-    let open = files.if_open(*file, Access::Durable).filter(|_| !files.only_cached.load(Ordering::Relaxed));
+    let open = files.if_open(*file, Access::Durable).filter(|_| !files.is_only_cached());
     let Some(open) = open else { return Ok(None) };
     let buffer = Parts::of(data).gather(usize::MAX);
     let len = buffer.len();

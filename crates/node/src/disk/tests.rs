@@ -7,10 +7,10 @@ use super::files::{Files, PIECE_BYTES};
 
 /// Runs a test with direct I/O, and as on a file system that refuses it.
 fn both_ways(test: impl Fn(&Files)) {
-    for only_cached in [false, true] {
+    for direct_from in [0, u64::MAX] {
         let dir = tempfile::tempdir().unwrap();
         let mut files = Files::of(dir.path());
-        files.only_cached = only_cached.into();
+        files.direct_from = direct_from.into();
         test(&files);
     }
 }
@@ -76,5 +76,16 @@ fn removing_a_file_leaves_an_operators_link_to_it_whole() {
         std::fs::hard_link(files.path(file), &copy).unwrap();
         files.remove(file).unwrap();
         assert_eq!(copy.metadata().unwrap().len(), 8 << 20);
+    });
+}
+
+/// The sync of the directory can find the disk full after the name has changed.
+#[test]
+fn a_rename_can_be_repeated() {
+    both_ways(|files| {
+        files.create(FileId::Pinned(1), 4_096, true).unwrap();
+        (0..2).for_each(|_| files.rename(FileId::Pinned(1), FileId::Spare(1)).unwrap());
+        assert_eq!(files.list().unwrap(), [(FileId::Spare(1), 4_096)]);
+        assert!(files.rename(FileId::Pinned(1), FileId::Spare(2)).is_err());
     });
 }

@@ -13,6 +13,8 @@ use ports::limits::DISK_ALERT_PERCENT;
 use rpc::human;
 use tokio::sync::Mutex;
 
+use crate::disk::{BTRFS, large_sector_warning};
+
 const SYNCS: usize = 15;
 /// The nodes of a large cluster measure at the same moment, and may share their storage.
 const SYNCS_AMONG_MANY: usize = 5;
@@ -21,7 +23,7 @@ const BLOCK_BYTES: usize = 4 << 10;
 const MEASURE_FOR: Duration = Duration::from_secs(1);
 /// From statfs(2).
 const IN_MEMORY: [u32; 2] = [0x0102_1994, 0x8584_58f6];
-const TESTED: [(u32, &str); 3] = [(0xef53, "ext4"), (0x5846_5342, "XFS"), (0x9123_683e, "Btrfs")];
+const TESTED: [(u32, &str); 3] = [(0xef53, "ext4"), (0x5846_5342, "XFS"), (BTRFS, "Btrfs")];
 /// NFS, SMB2 and CIFS.
 const REMOTE: [u32; 3] = [0x6969, 0xfe53_4d42, 0xff53_4d42];
 
@@ -39,6 +41,7 @@ pub(super) async fn check(data_dir: &Path, mesh: Mesh) -> Vec<Finding> {
             let existing = dir.ancestors().find(|dir| dir.exists()).unwrap_or(&dir);
             space(existing)
                 .into_iter()
+                .chain(sectors(existing))
                 .chain([sync(existing, sync_times(existing, syncs))])
                 .collect()
         });
@@ -48,6 +51,11 @@ pub(super) async fn check(data_dir: &Path, mesh: Mesh) -> Vec<Finding> {
         let message = format!("the disk of {} did not answer within {DOCTOR_DISK_TIMEOUT}", data_dir.display());
         vec![Finding::error("disk-sync", message, "look for errors in `dmesg`, and for a frozen or lost file system")]
     })
+}
+
+fn sectors(dir: &Path) -> Option<Finding> {
+    let remedy = "use a disk with sectors of at most 4 KiB, or with power-loss protection";
+    Some(Finding::warning("disk-sectors", large_sector_warning(dir)?, remedy))
 }
 
 fn space(dir: &Path) -> Option<Finding> {

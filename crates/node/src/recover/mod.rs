@@ -63,7 +63,20 @@ pub fn inspect(data_dir: &Path) -> Result<Inspection, NodeError> {
         survivor => (survivor, None),
     };
     let survivor = survivor.map_err(|source| NodeError::Recover { path: data.journal().to_path_buf(), source })?;
+    let shortened = survivor.has_lost_wal.then(|| loss_without_wal(&survivor)).or(shortened);
     Ok(Inspection { data, record, journals, survivor, shortened })
+}
+
+fn loss_without_wal(survivor: &Survivor) -> String {
+    let unnamed = match survivor.unnamed {
+        0 => String::new(),
+        unnamed => format!(", among them the creation of {}", rpc::human::count(unnamed, "archived partition")),
+    };
+    format!(
+        "no wal-* file is left, so the checkpoints cannot be verified. Copy the data directory first, and check users and \
+         roles afterwards: the node lacks all records that were not archived, and all changes \
+         since its last checkpoint{unnamed}"
+    )
 }
 
 impl Inspection {

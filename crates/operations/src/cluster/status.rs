@@ -242,10 +242,17 @@ fn lost_records(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]) -
     let mut warnings = Vec::new();
     for node in asked {
         let Ok(status) = &node.answer else { continue };
-        for replica in status.groups.iter().filter(|it| it.lost.is_some()) {
+        for replica in status.groups.iter().filter(|it| it.lost.is_some() || it.lost_in_wal.is_some()) {
             let Some(partition) = metadata.partitions.get(&replica.group) else { continue };
             if !rights::sees_topic(call, &partition.topic) {
                 continue;
+            }
+            if replica.lost_in_wal.is_some() {
+                warnings.push(format!(
+                    "{}/{}: the log of {} is damaged, so that node could not start again. Keep it running. Start any node \
+                     that is down, and finish any upgrade. Otherwise save what you need of the topic, and delete it",
+                    partition.topic, partition.partition, node.record.member.name,
+                ));
             }
             let Some(lost) = &replica.lost else { continue };
             let ranges: Vec<_> = lost.iter().map(|range| format!("{} to {}", range.first, range.next - 1)).collect();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use serde_json::Value;
-use testkit::{Cluster, Folder, Node, Start, wait_until};
+use testkit::{Cluster, Folder, Node, Shell, Start, wait_until};
 
 use crate::support::{PATIENCE, Pair, borrowed, ensure_exactly, numbered, wait_tolerant, wait_voters};
 
@@ -14,6 +14,7 @@ use crate::support::{PATIENCE, Pair, borrowed, ensure_exactly, numbered, wait_to
 const LATER: usize = 200;
 /// Records that are archived, and which of them is damaged.
 const ARCHIVED: usize = 320;
+const GIBIBYTE: usize = 1_200;
 const MARKED: usize = 20;
 
 #[test]
@@ -66,7 +67,7 @@ fn a_damaged_record_keeps_the_node_from_starting_and_is_named() {
 }
 
 #[test]
-fn damage_that_is_found_while_a_node_runs_ends_it_and_is_named() {
+fn an_unreadable_record_is_named_and_its_node_goes_on() {
     Folder::scenario("corrupt-running", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
         let node = &mut cluster.nodes[0];
@@ -82,19 +83,16 @@ fn damage_that_is_found_while_a_node_runs_ends_it_and_is_named() {
         // Back to the head of the log's record, so that nothing tells whose it was.
         opened.write_all_at(&[0xa5; 80], u64::try_from(offset - 80)?)?;
         let kcat = node.kcat().with_limit(Duration::from_secs(10));
-        let ended = std::thread::scope(|scope| {
-            let reader = scope.spawn(move || kcat.consume("t"));
-            let ended = node.wait_for_end(PATIENCE);
-            ended.map(|ended| (ended, reader.join()))
-        });
-        let (ended, read) = ended?;
-        let text = node.log();
-        ensure!(!ended.status.success(), "it ended as if nothing were wrong:\n{text}");
-        ensure!(!matches!(&read, Ok(Ok(records)) if records.len() == LATER + 1), "the damaged record was served");
+        ensure!(kcat.consume("t").is_err(), "the damaged record was served");
+        let text = wait_until(PATIENCE, "the operator is told", || {
+            Some(node.log()).filter(|log| log.contains("save what you need of t/0")).context("the log says nothing")
+        })?;
         let name = file.file_name().context("a file without a name")?.to_string_lossy();
         ensure!(text.contains(&format!("{name} is damaged at byte")), "the file {name} is not named:\n{text}");
         ensure!(names_place(&text, offset), "no offset in the message is near {offset}:\n{text}");
-        Ok(())
+        let warnings = node.api().get("/v1/status")?.ok()?["warnings"].to_string();
+        ensure!(warnings.contains("could not start again"), "{warnings}");
+        node.ensure_ready()
     });
 }
 
@@ -158,10 +156,10 @@ fn names_place(text: &str, offset: usize) -> bool {
 }
 
 /// Large records, more than the log holds before it is archived, of which one is easy to find.
-fn archived_records(marked: &[u8]) -> Vec<Pair> {
+fn archived_records(marked: &[u8], count: usize) -> Vec<Pair> {
     let large = "x".repeat(900_000);
     let text = |n| if n == MARKED { marked.to_vec() } else { format!("{n}{large}").into_bytes() };
-    (0..ARCHIVED).map(|n| (b"k".to_vec(), text(n))).collect()
+    (0..count).map(|n| (b"k".to_vec(), text(n))).collect()
 }
 
 /// Flips a bit of the marked record once it is in the archive; in which file.
@@ -184,7 +182,7 @@ fn damage_in_the_archive_of_the_only_replica_costs_some_records_and_is_reported(
         let mut cluster = Cluster::start(folder, 1)?;
         let node = &mut cluster.nodes[0];
         let marked = b"a value that is easy to find in a file";
-        let records = archived_records(marked);
+        let records = archived_records(marked, ARCHIVED);
         node.kcat().with_limit(PATIENCE).produce("t", borrowed(&records), &[], &[])?;
         let file = damage_archive(node, marked)?;
 
@@ -228,8 +226,8 @@ fn a_bit_costs_one_batch_and_a_file_its_replica() {
         wait_tolerant(&cluster.nodes[0])?;
         cluster.nodes[0].cli_json(&["topic", "create", "t", "--replication-factor", "3"])?;
         let marked = b"a value that is easy to find in a file";
-        let records = archived_records(marked);
-        cluster.kcat().with_limit(PATIENCE).produce("t", borrowed(&records), &[], &[])?;
+        let records = archived_records(marked, GIBIBYTE);
+        cluster.kcat().with_limit(4 * PATIENCE).produce("t", borrowed(&records), &[], &[])?;
         let leader = cluster.kcat().partitions("t")?.get(&0).context("no partition")?.0;
         let ids: Vec<i64> = cluster.nodes.iter().map(Node::id).collect::<anyhow::Result<_>>()?;
         let at = ids.iter().position(|id| *id == leader).context("nobody leads")?;
@@ -237,7 +235,7 @@ fn a_bit_costs_one_batch_and_a_file_its_replica() {
         let before = received_from_peers(&cluster.nodes[at])?;
 
         // Readers notice nothing.
-        ensure_exactly(&cluster.kcat().with_limit(PATIENCE).consume("t")?, &records)?;
+        ensure_exactly(&cluster.kcat().with_limit(4 * PATIENCE).consume("t")?, &records)?;
         let transferred = received_from_peers(&cluster.nodes[at])? - before;
         ensure!(transferred <= 2 << 20, "{transferred} bytes were transferred");
         ensure!(std::fs::read(&file)?.windows(marked.len()).any(|it| it == marked), "the file is not mended");
@@ -374,5 +372,43 @@ fn replay_waits_for_the_last_sound_copy_until_it_is_given_up() {
             node.kcat().consume_with("t", &["-o", "beginning", "-c", "10"])
         })?;
         ensure_exactly(&read, &records[..10])
+    });
+}
+
+#[test]
+#[ignore = "part of make test-long"]
+fn what_would_stop_every_node_is_repaired_while_they_run() {
+    Folder::scenario("corrupt-bookkeeping", |folder| {
+        let mut cluster = Cluster::start(folder, 3)?;
+        wait_tolerant(&cluster.nodes[0])?;
+        let shell = Shell::new(folder, &cluster.nodes[0]);
+        shell.run("muster topic create t --replication-factor 3; muster kv put key marked-value")?;
+        wait_voters(&cluster.nodes[0], "t", 3)?;
+        let marked = [0, 1, 2].map(|node| format!("a value that node {node} loses").into_bytes());
+        let mut records = Vec::new();
+        for value in &marked {
+            records.extend(produce_around(&cluster, value)?);
+        }
+        let mut damaged = Vec::new();
+        for (node, value) in cluster.nodes.iter().zip(&marked) {
+            let (file, offset) =
+                wait_until(PATIENCE, "the node has the record", || find(&node.data_dir, value)?.context("it has not"))?;
+            // This reaches back into the head of the WAL's record.
+            std::fs::File::options().write(true).open(&file)?.write_all_at(&[0xa5; 80], offset as u64 - 80)?;
+            damage_log(node, b"marked-value")?;
+            damaged.push(file);
+        }
+        shell.run("truncate -s 0 node1/journal/checkpoint-0-*; rm node2/journal/checkpoint-0-*")?;
+        wait_until(8 * PATIENCE, "the damaged segments are gone", || {
+            ensure!(damaged.iter().all(|file| !file.exists()), "one of {damaged:?} is there");
+            Ok(())
+        })?;
+
+        cluster.nodes.iter_mut().try_for_each(|node| node.kill().map(drop))?;
+        shell.run("for node in node?; do muster log inspect $node; done")?;
+        cluster.nodes.iter_mut().try_for_each(|node| node.start(&Start::Up).map(drop))?;
+        cluster.wait_ready(PATIENCE)?;
+        ensure_exactly(&cluster.kcat().consume("t")?, &records)?;
+        shell.says("muster kv get key", "marked-value")
     });
 }

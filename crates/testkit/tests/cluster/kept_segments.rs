@@ -83,7 +83,15 @@ fn deleted_neighbours_leave_them_and_free_their_space() {
             ensure!(mib < 260 + 2 * 64 + 10, "{mib} MiB are on the disk");
             shell.run("! grep -r -l personal- $D/journal")
         })?;
-        restart(node)?;
+        // As `tar` and `rsync -a` do, this copy fills the holes.
+        node.kill()?;
+        shell.run(&format!(
+            "cp --sparse=never {kept} copy; cp --sparse=never copy {kept}; test $(du -m {kept} | cut -f1) -ge 64"
+        ))?;
+        node.start(&Start::Up)?;
+        wait_until(ERASED_WITHIN, "the holes are back", || {
+            shell.run(&format!("test $(du -m {kept} | cut -f1) -lt 50"))
+        })?;
         shell.run(&format!("test -f {kept}; {COMPARE}")).map(drop)
     });
 }
@@ -138,5 +146,46 @@ fn none_are_kept_while_release_0_2_may_come_back() {
         shell
             .run("test \"$($K -C -q -e -t busy | cksum)\" = \"$(for _ in $(seq 7); do cat sent; done | cksum)\"")
             .map(drop)
+    });
+}
+
+#[test]
+#[ignore = "part of make test-long"]
+fn a_single_node_recovers_its_archive_without_the_wal() {
+    Folder::scenario("kept-without-wal", |folder| {
+        let mut cluster = Cluster::start(folder, 1)?;
+        let node = &mut cluster.nodes[0];
+        let shell = shell_for(folder, node);
+        shell.run(&format!("{PREPARE}; {SEND}"))?;
+        wait_kept(&shell)?;
+        shell.soon_says("grep -l busy $D/journal/checkpoint-0-*[0-9]", "checkpoint")?;
+        node.kill()?;
+        shell.says("rm $D/journal/wal-*; muster recover --data-dir $D --yes", "no wal-* file is left")?;
+        node.start(&Start::Up)?;
+        node.wait_ready(PATIENCE)?;
+        shell.run(
+            "$K -C -q -e -t busy > read; test $(wc -l < read) -gt 500; head -n $(wc -l < read) sent | cmp - read",
+        )?;
+        shell.run("echo later | tee -a read | $K -P -t busy; $K -C -q -e -t busy | cmp - read").map(drop)
+    });
+}
+
+#[test]
+#[ignore = "part of make test-long"]
+fn a_damaged_state_record_is_rebuilt() {
+    Folder::scenario("kept-state", |folder| {
+        let mut cluster = Cluster::start(folder, 1)?;
+        let node = &mut cluster.nodes[0];
+        let shell = shell_for(folder, node);
+        shell.run(&format!("{PREPARE}; {SEND}; {SEND}"))?;
+        shell.soon_says("ls $D/journal/archive-*[0-9] | sed -n 2p", "archive")?;
+        node.kill()?;
+        shell.run(
+            "for file in $(ls -v $D/journal/archive-*[0-9] | head -2); do
+               md5sum $file >> sums; truncate -s -4 $file; printf '####' >> $file
+             done; rm -f $D/journal/scrub-1",
+        )?;
+        node.start(&Start::Up)?;
+        wait_until(4 * PATIENCE, "the files are as they were", || shell.run("md5sum -c sums")).map(drop)
     });
 }

@@ -1,5 +1,6 @@
 //! The group `__meta`, whose entries are commands that change the cluster's tables.
 
+use archive::Flaw;
 use base::simulation::{Mark, Plant, mark_if, planted};
 use base::{GroupId, Mono, NodeId, Now};
 use bytes::Bytes;
@@ -9,8 +10,10 @@ use wire::{CheckpointPull, Entry, EntryKind, SnapshotMeta, WireError};
 use super::StateMachine;
 use crate::Effect;
 use crate::errors::EntryError;
+use crate::replicas::damage::Verdict;
 use crate::replicas::journal_io::ReadFor;
 use crate::replicas::pulls::Pull;
+use crate::replicas::upkeep::Damage;
 use crate::replicas::{AppliedCommand, News, Replicas};
 
 pub(super) struct MetaMachine;
@@ -68,6 +71,17 @@ impl StateMachine for MetaMachine {
         replicas.tell(News::MetaRuns { replayed: replicas.groups[&group].applied > 0 });
     }
 
+    fn request_checkpoint(&self, replicas: &mut Replicas, _: GroupId) {
+        replicas.checkpoints.request();
+    }
+
+    fn on_damage(&self, replicas: &mut Replicas, damage: &Damage) -> Verdict {
+        let Some(Flaw::Entry(index)) = damage.flaw else { unreachable!("`__meta` has no archive") };
+        replicas.rewrite(damage.group, index, &damage.reason);
+        replicas.upkeep.sweep.request_at_once();
+        Verdict::Repairing
+    }
+
     fn on_checkpoint_durable(&self, replicas: &mut Replicas, group: GroupId, index: u64) {
         if let Some((meta, keep_from)) = replicas.checkpoints.take_written(index) {
             replicas.raft.checkpointed(group, meta, keep_from);
@@ -79,7 +93,7 @@ impl StateMachine for MetaMachine {
         // If too many reads are under way, the other node gets no answer and asks again.
         let Some(token) = replicas.reads.begin_for_others(serve) else { return };
         replicas.checkpoints.served(now);
-        replicas.journal.read_checkpoint(token, pull.group, pull.offset, replicas.config.checkpoint_part_bytes);
+        replicas.journal.probe_checkpoint(token, pull.group, pull.offset, replicas.config.checkpoint_part_bytes);
     }
 
     fn on_snapshot_pulled(&self, replicas: &mut Replicas, group: GroupId, pull: Pull, _: Mono) {
@@ -105,6 +119,7 @@ fn apply_command(replicas: &mut Replicas, entry: &Entry, now: Now) -> Result<App
     let members_before = replicas.metadata.nodes.clone();
     let result = replicas.metadata.apply(entry.index, &envelope);
     replicas.budget.applied(entry.index, Some((&envelope.command, entry.data.len())));
+    replicas.checkpoints.has_changed_objects |= !envelope.command.changes_keys_only();
     if envelope.command.erases(&result) {
         replicas.upkeep.sweep.request();
     }

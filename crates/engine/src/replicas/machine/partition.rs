@@ -9,6 +9,8 @@ use wire::{CheckpointPull, Entry, EntryKind, SnapshotMeta, WireError};
 
 use super::StateMachine;
 use crate::replicas::archived::{Archived, Origin, checkpoint_from, compacted_in};
+use crate::replicas::damage::Verdict;
+use crate::replicas::partition::Health;
 use crate::replicas::pulls::Pull;
 use crate::replicas::upkeep::Damage;
 use crate::replicas::{AppliedCommand, Group, GroupStage, Replicas};
@@ -78,6 +80,14 @@ impl StateMachine for PartitionMachine {
         replicas.upkeep.archiver.on_records_deleted(group);
     }
 
+    fn request_checkpoint(&self, replicas: &mut Replicas, group: GroupId) {
+        replicas.upkeep.archiver.request(group);
+    }
+
+    fn on_damage(&self, replicas: &mut Replicas, damage: &Damage) -> Verdict {
+        replicas.repair_partition(damage)
+    }
+
     fn on_checkpoint_durable(&self, replicas: &mut Replicas, group: GroupId, index: u64) {
         replicas.with_archiver(|archiver, cx| archiver.on_checkpoint_durable(cx, group, index));
     }
@@ -127,6 +137,12 @@ impl StateMachine for PartitionMachine {
         replicas.archive.remove_replaced(group);
         if let Some(entry) = replicas.groups.get_mut(&group) {
             entry.set_applied(&meta);
+        }
+        // All damage has gone with the old files.
+        replicas.upkeep.repairs.remove(&group);
+        if let Some(partition) = replicas.partition_mut(group).filter(|it| it.health != Health::Retired) {
+            partition.lost.clear();
+            partition.health = Health::Sound;
         }
         continue_from(replicas, group, archived);
         replicas.fail_replaced(group);

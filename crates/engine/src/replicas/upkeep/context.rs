@@ -34,7 +34,8 @@ impl<'a> Context<'a> {
 
     /// The same, if the replica has been replayed and its entries in the WAL can be read.
     pub fn archivable(&self, id: GroupId) -> Option<(&'a Group, &'a PartitionReplica)> {
-        self.partition(id).filter(|(group, partition)| group.running() && partition.health.is_wal_sound())
+        self.partition(id)
+            .filter(|(group, it)| group.running() && it.health.is_wal_sound() && it.lost_in_wal.is_empty())
     }
 
     /// Reads entries from the WAL or, if they have left it, from the archive.
@@ -44,8 +45,7 @@ impl<'a> Context<'a> {
             mark(Mark::ArchiveRead);
             return self.archive.read(token, archive::Range { high: range.high.min(first - 1), ..range });
         }
-        let read = if self.reads.is_probe(token) { Journal::probe } else { Journal::read };
-        read(self.journal, token, range.group, range.low, range.high, range.bytes_max);
+        self.journal.probe(token, range.group, range.low, range.high, range.bytes_max);
     }
 
     /// The settings of a partition's topic.

@@ -7,7 +7,7 @@
 //! An archive file is mended in place. The WAL is not, because its segments are written and recycled meanwhile. The sound entry
 //! stays in memory as a *substitute* until the archiver has moved it. After a crash, replay finds the damage again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use archive::{Flaw, LostRecords};
 use base::{GroupId, Millis, Mono, NodeId};
@@ -25,8 +25,10 @@ const SILENCES_UNREPORTED_MAX: u32 = 5;
 const SILENCES_BEFORE_REBUILD_MAX: u32 = 3;
 /// A repair that has failed is tried again after this time, when a reader meets the damage.
 const RETRY_AFTER: Millis = Millis(30_000);
-/// A place that is damaged again so often in a row does not keep what is written to it.
-const RELAPSES_MAX: u32 = 8;
+/// A place that is damaged again so often does not keep what is written to it.
+const RELAPSES_MAX: usize = 8;
+/// Relapses are counted among so many repairs.
+const REMEMBERED_MAX: usize = 256;
 
 /// Something that could not be read.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -102,8 +104,8 @@ pub(crate) struct Repair {
     cases: BTreeMap<Flaw, Case>,
     /// When repairs have failed.
     failed: BTreeMap<Flaw, Mono>,
-    /// The flaw that was found last, and how often in a row it has been repaired.
-    relapses: Option<(Flaw, u32)>,
+    /// The latest repairs, oldest first.
+    repaired: VecDeque<Flaw>,
     substitutes: BTreeMap<u64, Entry>,
     /// The substitutes that are being written to the archive, by the token of their mending.
     storing: BTreeMap<u64, Entry>,
@@ -143,7 +145,7 @@ impl Repair {
         self.failed.retain(|_, at| input.now.since(*at) < RETRY_AFTER);
         let mut effects = Vec::new();
         self.cases.retain(|flaw, case| {
-            let relapses = self.relapses.filter(|(last, _)| last == flaw).map_or(0, |(_, count)| count);
+            let relapses = self.repaired.iter().filter(|earlier| *earlier == flaw).count();
             let effect = match case.step {
                 Step::Due if relapses >= RELAPSES_MAX => RepairEffect::Rebuild(case.damage.clone()),
                 Step::Due => case.next(*flaw, input, tokens),
@@ -225,8 +227,10 @@ impl Repair {
     }
 
     fn close(&mut self, flaw: Flaw) -> RepairEffect {
-        let before = self.relapses.filter(|(last, _)| *last == flaw).map_or(0, |(_, count)| count);
-        self.relapses = Some((flaw, before + 1));
+        if self.repaired.len() == REMEMBERED_MAX {
+            self.repaired.pop_front();
+        }
+        self.repaired.push_back(flaw);
         RepairEffect::Repaired(self.cases.remove(&flaw).expect("only an open case is closed").damage)
     }
 
@@ -242,6 +246,10 @@ impl Repair {
         }
     }
 
+    pub fn substitute_for(&self, flaw: Flaw) -> Option<&Entry> {
+        if let Flaw::Entry(index) = flaw { self.substitutes.get(&index) } else { None }
+    }
+
     pub fn keep_until_mended(&mut self, token: u64, substitute: Entry) {
         self.storing.insert(token, substitute);
     }
@@ -251,9 +259,12 @@ impl Repair {
         self.substitutes.keys().next().copied()
     }
 
-    /// Gives up the substitutes of the entries that have left the WAL.
-    pub fn take_substitutes_before(&mut self, wal_first: u64) -> Vec<Entry> {
-        self.substitutes.extract_if(..wal_first, |_, _| true).map(|(_, entry)| entry).collect()
+    /// Gives up the first substitute whose entry has left the WAL. They are stored one by one, because a record is found by
+    /// walking over those before it.
+    pub fn take_substitute_before(&mut self, wal_first: u64) -> Option<Entry> {
+        let first =
+            self.substitutes.first_entry().filter(|first| *first.key() < wal_first && self.storing.is_empty())?;
+        Some(first.remove())
     }
 }
 
@@ -358,8 +369,8 @@ mod tests {
         let mut read = [entry(3, "damaged"), entry(4, "newer")];
         repair.substitute(&mut read);
         assert_eq!(read, [entry(3, "sound"), entry(4, "newer")]);
-        assert_eq!(repair.take_substitutes_before(7), []);
-        assert_eq!(repair.take_substitutes_before(8), [entry(3, "sound")]);
+        assert_eq!(repair.take_substitute_before(7), None);
+        assert_eq!(repair.take_substitute_before(8), Some(entry(3, "sound")));
     }
 
     #[test]
@@ -367,7 +378,7 @@ mod tests {
         let mut repair = Repair::default();
         let repairs = (0..100)
             .position(|_| run(&mut repair, IN_ARCHIVE, [HasTerm(3); 2]) == Some(RepairEffect::Rebuild(damage())));
-        assert_eq!(repairs, Some(RELAPSES_MAX as usize));
+        assert_eq!(repairs, Some(RELAPSES_MAX));
         assert!(!repair.on_damage(FLAW, &damage()));
     }
 }

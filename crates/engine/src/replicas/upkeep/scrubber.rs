@@ -1,20 +1,65 @@
-//! Reads the entries of all partitions slowly, again and again.
+//! Reads everything that the replicas have stored, slowly, again and again.
 //!
-//! Old records are seldom read, and those of a follower never. Their damage would otherwise stay unnoticed until the other
-//! copies are gone too. The scrubber only reads: whoever finds damage starts its repair in the same way.
+//! Old records are seldom read, and those of a follower never. Checkpoints and votes are read only at a start, when their damage
+//! stops the node. A *tour* visits each group's checkpoint, archive files and entries in the WAL, and then the frames of the WAL.
+//! The scrubber only chooses what to read. Any read that finds damage starts its repair in the same way.
 
 use archive::{Bookmark, Flaw};
-use base::{ClusterVersion, GroupId, Millis, Mono};
+use base::{GroupId, Millis, Mono};
 
 use super::Context;
-use crate::limits::{SCRUB_PIECE_BYTES, SCRUB_PIECES_PER_CHECK, SCRUB_REST_CHECKS};
-use crate::replicas::journal_io::ReadFor;
+use crate::limits::{SCRUB_PIECES_PER_CHECK, SCRUB_REST_CHECKS};
 use crate::replicas::partition::Health;
 
 /// The bookmark is saved after so many pieces.
 const PIECES_PER_BOOKMARK: u64 = 64;
 /// Within its limits, the rest after a tour is so many times as long as the tour. A node with little data then stays idle.
 const REST_FACTOR: u64 = 100;
+/// An index is rebuilt from a whole file, so the tour waits for so many checks instead of one.
+const INDEX_REPAIR_CHECKS: u64 = 6;
+
+#[derive(Clone, Copy)]
+pub(crate) struct ScrubberInput {
+    pub now: Mono,
+    /// All pauses are proportional to this.
+    pub check: Millis,
+    /// Damage of [`Scrubber::group`] is being repaired.
+    pub is_repairing: bool,
+}
+
+/// What is read at once.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Piece {
+    Checkpoint {
+        offset: u64,
+    },
+    /// The state record of the archive file that begins with this entry.
+    State {
+        first: u64,
+    },
+    Entries {
+        low: u64,
+        high: u64,
+    },
+    Frames,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ScrubberEffect {
+    Read(GroupId, Piece),
+    Save(Bookmark),
+}
+
+/// How the read of a piece has ended.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Scrubbed {
+    /// The tour continues at this entry, or this offset of the checkpoint. The journal knows its place among the frames.
+    ContinueAt(u64),
+    /// The checkpoint, state record or WAL needs no further read.
+    Finished,
+    Repairing(Option<Flaw>),
+    Unreadable(Option<Flaw>),
+}
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Step {
@@ -28,116 +73,160 @@ enum Step {
         until: Mono,
     },
     Reading {
-        token: u64,
+        piece: Piece,
         next_at: Mono,
     },
     /// The piece is read again once it is repaired, because more may be damaged behind it.
     AwaitingRepair {
         flaw: Option<Flaw>,
-        until: Mono,
+        since: Mono,
     },
 }
 
-/// How the read of a piece has ended.
-#[derive(Clone, Copy)]
-pub(crate) enum Scrubbed {
-    SoundThrough(u64),
-    Repairing(Option<Flaw>),
-    Unreadable(Option<Flaw>),
+/// How far a tour has come in its present group.
+#[derive(Clone, Copy, Debug, Default)]
+enum Stage {
+    #[default]
+    Arriving,
+    Checkpoint {
+        offset: u64,
+    },
+    Entries {
+        /// The tour leaves the group behind this entry. It could never catch up with a busy one.
+        through: u64,
+        /// The first entry of the last file whose state record was read.
+        state_of: u64,
+    },
+    /// All groups have been visited.
+    Frames,
+    Done,
 }
 
 #[derive(Default)]
-pub(crate) struct Scrubber {
-    step: Step,
+struct Tour {
     next: Bookmark,
-    /// The tour leaves the partition behind this entry. It could never catch up with a busy one.
-    through: Option<u64>,
+    stage: Stage,
     /// `None` if the tour has continued that of an earlier process.
     began: Option<Mono>,
     pieces: u64,
 }
 
+#[derive(Default)]
+pub(crate) struct Scrubber {
+    step: Step,
+    tour: Tour,
+}
+
 impl Scrubber {
-    /// Reads the next piece if it is due. All pauses are proportional to `check`.
-    pub fn drive(&mut self, cx: &mut Context<'_>, check: Millis, now: Mono) {
-        let is_repairing = || cx.partition(self.next.group).is_some_and(|(_, it)| it.health.is_repairing());
+    /// The group that the tour is in.
+    pub fn group(&self) -> GroupId {
+        self.tour.next.group
+    }
+
+    /// Chooses the next piece if one is due.
+    #[must_use]
+    pub fn drive(&mut self, cx: &Context<'_>, input: &ScrubberInput) -> Vec<ScrubberEffect> {
+        let ScrubberInput { now, check, is_repairing } = *input;
+        let patience = |flaw| Millis(check.0 * if let Some(Flaw::Index(_)) = flaw { INDEX_REPAIR_CHECKS } else { 1 });
         match self.step {
-            Step::Starting => return self.step = Step::Resting { until: now.plus(check) },
+            Step::Starting => {
+                self.step = Step::Resting { until: now.plus(check) };
+                return Vec::new();
+            }
             Step::Resting { until } if until <= now => {
-                self.next = cx.archive.bookmark();
-                self.began = (self.next == Bookmark::default()).then_some(now);
-                self.pieces = 0;
+                let next = cx.archive.bookmark();
+                self.tour = Tour { next, began: (next == Bookmark::default()).then_some(now), ..Tour::default() };
             }
             Step::Pausing { until } if until <= now => {}
-            Step::AwaitingRepair { .. } if !is_repairing() => {}
-            Step::AwaitingRepair { flaw, until } if until <= now => self.skip(cx, flaw),
-            _ => return,
+            Step::AwaitingRepair { .. } if !is_repairing => {}
+            Step::AwaitingRepair { flaw, since } if since.plus(patience(flaw)) <= now => self.tour.skip(cx, flaw),
+            _ => return Vec::new(),
         }
-        self.step = match self.seek(cx) {
-            Some(through) => {
-                let next_at = now.plus(Millis(check.0 / SCRUB_PIECES_PER_CHECK));
-                Step::Reading { token: self.read(cx, through), next_at }
-            }
-            None => {
-                save(cx, Bookmark::default());
-                let rest = |began| {
-                    let proportional = now.since(began).0 * REST_FACTOR;
-                    Millis(proportional.clamp(check.0 * SCRUB_REST_CHECKS.start, check.0 * SCRUB_REST_CHECKS.end))
-                };
-                Step::Resting { until: now.plus(self.began.map_or(Millis(0), rest)) }
-            }
+        let Some(piece) = self.tour.next_piece(cx) else {
+            let rest = |began| {
+                let proportional = now.since(began).0 * REST_FACTOR;
+                Millis(proportional.clamp(check.0 * SCRUB_REST_CHECKS.start, check.0 * SCRUB_REST_CHECKS.end))
+            };
+            self.step = Step::Resting { until: now.plus(self.tour.began.map_or(Millis(0), rest)) };
+            return vec![ScrubberEffect::Save(Bookmark::default())];
         };
+        let is_small = matches!(piece, Piece::State { .. } | Piece::Checkpoint { offset: 0 });
+        let pause = Millis(if is_small { 0 } else { check.0 / SCRUB_PIECES_PER_CHECK });
+        self.step = Step::Reading { piece, next_at: now.plus(pause) };
+        self.tour.pieces += 1;
+        let save = self.tour.pieces.is_multiple_of(PIECES_PER_BOOKMARK).then_some(ScrubberEffect::Save(self.tour.next));
+        save.into_iter().chain([ScrubberEffect::Read(self.group(), piece)]).collect()
     }
 
-    /// Moves on to the next entry that is stored, and returns the last one of its partition.
-    fn seek(&mut self, cx: &Context<'_>) -> Option<u64> {
-        for (id, group) in cx.groups.range(self.next.group..) {
-            if *id != self.next.group {
-                self.next = Bookmark { group: *id, index: 0 };
-                self.through = None;
-            }
-            let first = cx.archive.files(*id).first().map(|file| file.first).or(cx.journal.first_index(*id));
-            let is_readable = group.running() && group.as_partition().is_some_and(|it| it.health != Health::Retired);
-            let Some(first) = first.filter(|_| is_readable) else { continue };
-            self.next.index = self.next.index.max(first);
-            // Compaction may have left a gap behind its files.
-            if let Some(file) = cx.archive.files(*id).iter().find(|file| file.last >= self.next.index) {
-                self.next.index = self.next.index.max(file.first);
-            } else {
-                self.next.index = self.next.index.max(cx.journal.first_index(*id).unwrap_or(0));
-            }
-            let through = (*self.through.get_or_insert(group.applied)).min(group.applied);
-            if self.next.index <= through {
-                return Some(through);
-            }
-        }
-        self.through = None;
-        None
-    }
-
-    fn read(&mut self, cx: &mut Context<'_>, through: u64) -> u64 {
-        self.pieces += 1;
-        if self.pieces.is_multiple_of(PIECES_PER_BOOKMARK) {
-            save(cx, self.next);
-        }
-        let Bookmark { group, index } = self.next;
-        cx.archive.uncache_index(group, index);
-        let token = cx.reads.begin(ReadFor::Scrubber(group));
-        cx.read(token, archive::Range { group, low: index, high: through, seek: None, bytes_max: SCRUB_PIECE_BYTES });
-        token
-    }
-
-    pub fn on_read(&mut self, cx: &Context<'_>, read: u64, group: GroupId, outcome: Scrubbed) {
-        let Step::Reading { token, next_at } = self.step else { unreachable!("no piece is being read") };
-        assert_eq!((token, self.next.group), (read, group), "one piece is read at a time");
+    pub fn on_read(&mut self, cx: &Context<'_>, outcome: Scrubbed) {
+        let Step::Reading { piece, next_at } = self.step else { unreachable!("no piece is being read") };
         self.step = Step::Pausing { until: next_at };
-        match outcome {
-            Scrubbed::SoundThrough(index) => self.next.index = index + 1,
-            Scrubbed::Repairing(flaw) => {
-                self.step = Step::AwaitingRepair { flaw, until: next_at.plus(cx.config.retention_check) }
+        match (piece, outcome) {
+            (Piece::Checkpoint { .. }, Scrubbed::ContinueAt(offset)) => self.tour.stage = Stage::Checkpoint { offset },
+            (Piece::Checkpoint { .. }, _) => self.tour.begin_entries(cx),
+            (Piece::State { .. }, _) | (Piece::Frames, Scrubbed::ContinueAt(_)) => {}
+            (Piece::Frames, _) => self.tour.stage = Stage::Done,
+            (Piece::Entries { low, .. }, Scrubbed::ContinueAt(index)) => {
+                assert!(index > low, "a read returns at least one entry");
+                self.tour.next.index = index;
             }
-            Scrubbed::Unreadable(flaw) => self.skip(cx, flaw),
+            (Piece::Entries { .. }, Scrubbed::Repairing(flaw)) => {
+                self.step = Step::AwaitingRepair { flaw, since: next_at }
+            }
+            (Piece::Entries { .. }, Scrubbed::Unreadable(flaw)) => self.tour.skip(cx, flaw),
+            (Piece::Entries { .. }, Scrubbed::Finished) => unreachable!("only the tour knows its last entry"),
         }
+    }
+}
+
+impl Tour {
+    fn next_piece(&mut self, cx: &Context<'_>) -> Option<Piece> {
+        if !matches!(self.stage, Stage::Frames | Stage::Done) {
+            for (id, group) in cx.groups.range(self.next.group..) {
+                if *id != self.next.group {
+                    self.next = Bookmark { group: *id, index: 0 };
+                    self.stage = Stage::Arriving;
+                }
+                if group.running()
+                    && group.as_partition().is_none_or(|it| it.health != Health::Retired)
+                    && let Some(piece) = self.next_in_group(cx, group.applied)
+                {
+                    return Some(piece);
+                }
+            }
+            self.stage = Stage::Frames;
+        }
+        matches!(self.stage, Stage::Frames).then_some(Piece::Frames)
+    }
+
+    fn next_in_group(&mut self, cx: &Context<'_>, applied: u64) -> Option<Piece> {
+        let group = self.next.group;
+        match self.stage {
+            Stage::Arriving if cx.journal.checkpoint_file(group).is_some() => Some(Piece::Checkpoint { offset: 0 }),
+            Stage::Arriving => {
+                self.begin_entries(cx);
+                self.next_in_group(cx, applied)
+            }
+            Stage::Checkpoint { offset } => Some(Piece::Checkpoint { offset }),
+            Stage::Entries { through, state_of } => {
+                // Entries may have been deleted meanwhile, and compaction leaves gaps behind its files.
+                let file = cx.archive.files(group).iter().find(|file| file.last >= self.next.index);
+                let low = self.next.index.max(file.map(|file| file.first).or(cx.journal.first_index(group))?);
+                let high = through.min(applied);
+                self.next.index = low;
+                if low > state_of && file.is_some_and(|file| file.first == low && !file.is_compacted()) {
+                    self.stage = Stage::Entries { through, state_of: low };
+                    return Some(Piece::State { first: low });
+                }
+                (low <= high).then_some(Piece::Entries { low, high })
+            }
+            Stage::Frames | Stage::Done => unreachable!("the tour has left all groups"),
+        }
+    }
+
+    fn begin_entries(&mut self, cx: &Context<'_>) {
+        let through = cx.groups.get(&self.next.group).map_or(0, |group| group.applied);
+        self.stage = Stage::Entries { through, state_of: 0 };
     }
 
     /// Goes on behind the damaged entry, or else behind its file.
@@ -148,11 +237,5 @@ impl Scrubber {
             Some(Flaw::Entry(index)) => index.max(at),
             _ => file.map_or(at, |file| file.last),
         };
-    }
-}
-
-fn save(cx: &mut Context<'_>, bookmark: Bookmark) {
-    if cx.metadata.cluster_version >= ClusterVersion::V5 && cx.archive.bookmark() != bookmark {
-        cx.archive.save_bookmark(bookmark);
     }
 }

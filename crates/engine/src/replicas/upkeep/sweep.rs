@@ -50,6 +50,8 @@ pub(crate) struct Sweep {
     step: Step,
     /// Something was deleted since the last sweep began.
     is_requested: bool,
+    /// The WAL is damaged, so the next sweep does not wait for further deletions.
+    is_urgent: bool,
     not_before: Mono,
     /// The records below these offsets are in no WAL segment once the last sweep has ended.
     swept_below: BTreeMap<GroupId, i64>,
@@ -58,6 +60,11 @@ pub(crate) struct Sweep {
 impl Sweep {
     pub fn request(&mut self) {
         self.is_requested = true;
+    }
+
+    pub fn request_at_once(&mut self) {
+        self.request();
+        self.is_urgent = true;
     }
 
     pub fn on_records_deleted(&mut self, group: GroupId, start_offset: i64) {
@@ -86,9 +93,15 @@ impl Sweep {
                 let turn = input.turn.map_or(0, |node| node.0 % ERASURE_TURNS);
                 self.step = Step::Gathering { until: after(ERASURE_DELAY_CHECKS + turn).max(self.not_before) };
             }
-            Step::Gathering { until } if until <= input.now && !input.is_disk_full => {
+            Step::Gathering { until } if (until <= input.now || self.is_urgent) && !input.is_disk_full => {
+                let partitions: Vec<_> = partitions.into_iter().collect();
+                // Such an entry cannot be moved, so the sweep could not end.
+                if partitions.iter().any(|(_, partition)| !partition.lost_in_wal.is_empty()) {
+                    return None;
+                }
                 assert!(self.is_requested, "a request lasts until its sweep begins");
                 self.is_requested = false;
+                self.is_urgent = false;
                 self.not_before = after(ERASURE_PAUSE_CHECKS);
                 self.step = Step::Dropping { meta_through: input.meta_applied };
                 let mut groups = Vec::new();

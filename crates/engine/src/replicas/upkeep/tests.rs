@@ -1,10 +1,11 @@
-//! The archiver and the cleaner on one partition, with a journal on a disk in memory and without Raft.
+//! The parts of the upkeep on one partition, with a journal on a disk in memory and without Raft.
 
 #[path = "../../../../journal/tests/support/mod.rs"]
 mod support;
 
-use archive::{Archive, Output};
+use archive::{Archive, Bookmark, Output};
 use base::{ClusterId, ReplicaId, TopicId, VersionRange, Wall};
+use bytes::Bytes;
 use metadata::{Metadata, TopicRecord};
 use stream::{PartitionCommand, Record};
 use wire::{EntryKind, Member};
@@ -184,4 +185,76 @@ fn a_pass_waits_for_the_clock_the_archiver_and_the_followers() {
     assert!(bench.clean(&mut cleaner, &CleanerInput { archiving: Some(ID), ..ready }).is_none());
     assert!(matches!(bench.clean(&mut cleaner, &ready), Some(CleanerEffect::Finished { .. })));
     assert_eq!(bench.archive.files(ID)[0].batch_bytes, bytes / 10);
+}
+
+impl Bench {
+    /// Entries 2 to 11 are in an archive file, and entry 12 is in the WAL.
+    fn archived() -> Bench {
+        let mut bench = Bench::new();
+        bench.archive(&mut requested(), None);
+        bench.append(EntryKind::Noop, Bytes::new());
+        bench
+    }
+
+    /// The pieces of a scrubber's first tour. Five entries make a piece, and the `damaged` one is never repaired.
+    fn tour(&mut self, damaged: Option<u64>) -> Vec<Piece> {
+        let mut scrubber = Scrubber::default();
+        let mut pieces = Vec::new();
+        for second in 0..100 {
+            let input =
+                ScrubberInput { now: Mono(0).plus(Millis(second * 1_000)), check: Millis(5_000), is_repairing: true };
+            let piece = match scrubber.drive(&self.cx(), &input).pop() {
+                Some(ScrubberEffect::Read(_, piece)) => piece,
+                Some(ScrubberEffect::Save(_)) => return pieces,
+                None => continue,
+            };
+            let outcome = match piece {
+                Piece::Entries { low, .. } if Some(low) == damaged => Scrubbed::Repairing(Some(Flaw::Entry(low))),
+                Piece::Entries { low, .. } => Scrubbed::ContinueAt(low + 5),
+                _ => Scrubbed::Finished,
+            };
+            scrubber.on_read(&self.cx(), outcome);
+            pieces.push(piece);
+            // The tour has to end although the partition grows.
+            self.append(EntryKind::Noop, Bytes::new());
+        }
+        panic!("the tour does not end: {pieces:?}");
+    }
+}
+
+const CHECKPOINT: Piece = Piece::Checkpoint { offset: 0 };
+const STATE: Piece = Piece::State { first: 2 };
+
+fn from(low: u64) -> Piece {
+    Piece::Entries { low, high: 12 }
+}
+
+#[test]
+fn a_tour_reads_everything_and_gets_past_damage() {
+    assert_eq!(Bench::archived().tour(None), [CHECKPOINT, STATE, from(2), from(7), from(12), Piece::Frames]);
+    assert_eq!(Bench::archived().tour(Some(7)), [CHECKPOINT, STATE, from(2), from(7), from(8), Piece::Frames]);
+}
+
+#[test]
+fn a_tour_continues_at_the_bookmark() {
+    let mut bench = Bench::archived();
+    bench.archive.save_bookmark(Bookmark { group: ID, index: 9 });
+    assert_eq!(bench.tour(None), [CHECKPOINT, from(9), Piece::Frames]);
+}
+
+#[test]
+fn a_state_record_follows_from_the_previous_file() {
+    let mut bench = Bench::archived();
+    assert_eq!(bench.archive(&mut requested(), None), [(2, 11), (12, 12)]);
+    let [base, stored] = [2, 12].map(|first| {
+        bench.archive.read_state(0, ID, first);
+        let Some(Output::State { state, .. }) = bench.next_from_archive() else { panic!("no state") };
+        state
+    });
+    let Some(Rebuilt::Needs { rebuild, low, high }) = StateRebuild::begin(Archived::at(base).unwrap(), 12) else {
+        panic!("it needs no entries")
+    };
+    bench.archive.read(0, archive::Range { group: ID, low, high, seek: None, bytes_max: 1 << 20 });
+    let Some(Output::Read { entries, .. }) = bench.next_from_archive() else { panic!("no entries") };
+    assert!(matches!(rebuild.on_entries(&entries), Some(Rebuilt::State(state)) if state == stored));
 }

@@ -209,7 +209,7 @@ impl Job {
     fn read(&self, cx: &mut Context<'_>) -> u64 {
         assert!(self.next_index() <= self.target, "a job reads only up to its target");
         let token = cx.reads.begin(ReadFor::Archive(self.group));
-        cx.journal.read(token, self.group, self.next_index(), self.target, LOG_READ_BYTES_MAX);
+        cx.journal.probe(token, self.group, self.next_index(), self.target, LOG_READ_BYTES_MAX);
         token
     }
 
