@@ -153,7 +153,7 @@ pub(crate) fn damaged_records(facts: &Facts<'_>) -> Vec<Alert> {
                 "some records of {subject} are damaged on {}, and no sound copy is available",
                 node_name(facts.metadata, *node)
             );
-            let remedy = "`muster status` names their offsets; check the disk, and restore them from a backup";
+            let remedy = "check the disk, and follow the warning in `muster status`; an earlier backup may have them";
             alerts.push(Alert {
                 reported_by: Some(*node),
                 ..alert("records_damaged", &subject, Critical, &summary, remedy)

@@ -123,10 +123,17 @@ impl Replicas {
     }
 
     pub(super) fn lose(&mut self, damage: &Damage) {
-        if self.note_lost_in_wal(damage) {
+        let is_new = self.note_lost_in_wal(damage);
+        if let Some(Flaw::Entry(index)) = damage.flaw
+            && self.split().1.has_no_records(damage.group)
+        {
+            self.rewrite(damage.group, index, &damage.reason);
+            return self.upkeep.sweep.request_at_once();
+        }
+        if is_new {
             return self.warn(format!(
-                "{}, and no sound copy is available. This node cannot start with that damage: keep it running, save what \
-                 you need of {}, and delete that topic",
+                "{}, and no sound copy is available. This node cannot start with that damage: keep it running, make a \
+                 backup, and delete the topic of {}",
                 damage.reason,
                 self.name_of(damage.group)
             ));

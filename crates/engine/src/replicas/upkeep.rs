@@ -138,6 +138,7 @@ impl Replicas {
         match self.upkeep.sweep.drive(&input, partitions) {
             Some(SweepEffect::DropDeletedEntries(groups)) => self.upkeep.archiver.drop_deleted(groups),
             Some(SweepEffect::RenewWal) => self.journal.renew_files(),
+            Some(SweepEffect::ReportRepair) => self.warn("the damaged log has been rewritten".to_owned()),
             None => {}
         }
     }
@@ -201,6 +202,9 @@ impl Replicas {
         self.upkeep.archiver.stop(&mut self.archive, group);
         self.with_cleaner(|cleaner, cx| cleaner.forget(cx, group));
         self.upkeep.repairs.remove(&group);
+        if self.partition(group).is_some_and(|it| !it.lost_in_wal.is_empty()) {
+            self.upkeep.sweep.request_at_once();
+        }
         self.upkeep.sweep.on_replica_removed(group);
     }
 

@@ -75,8 +75,10 @@ impl Files {
     fn attempt(&self, kind: &DiskOpKind) -> io::Result<DiskDone> {
         match kind {
             DiskOpKind::List => return self.list().map(DiskDone::Listed),
-            // Whoever reads the header wants to know what the next start will find.
-            DiskOpKind::Read { file: file @ FileId::Wal(_), offset: 0, .. } if !self.path(*file).try_exists()? => {
+            // These reads have to find what the next start will, even if a deleted file is still open.
+            DiskOpKind::Read { file: file @ (FileId::Wal(_) | FileId::Checkpoint { .. }), offset: 0, .. }
+                if !self.path(*file).try_exists()? =>
+            {
                 return Err(ErrorKind::NotFound.into());
             }
             DiskOpKind::Read { file, offset, len } => return self.read(*file, *offset, *len).map(DiskDone::Data),

@@ -75,7 +75,7 @@ fn loss_without_wal(survivor: &Survivor) -> String {
     format!(
         "no wal-* file is left, so the checkpoints cannot be verified. Copy the data directory first, and check users and \
          roles afterwards: the node lacks all records that were not archived, and all changes \
-         since its last checkpoint{unnamed}"
+         and committed offsets since its last checkpoint{unnamed}"
     )
 }
 

@@ -250,7 +250,7 @@ fn lost_records(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]) -
             if replica.lost_in_wal.is_some() {
                 warnings.push(format!(
                     "{}/{}: the log of {} is damaged, so that node could not start again. Keep it running. Start any node \
-                     that is down, and finish any upgrade. Otherwise save what you need of the topic, and delete it",
+                     that is down, and finish any upgrade. Otherwise make a backup, and delete the topic",
                     partition.topic, partition.partition, node.record.member.name,
                 ));
             }

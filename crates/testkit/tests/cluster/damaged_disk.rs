@@ -67,7 +67,7 @@ fn a_damaged_record_keeps_the_node_from_starting_and_is_named() {
 }
 
 #[test]
-fn an_unreadable_record_is_named_and_its_node_goes_on() {
+fn an_unreadable_record_is_named_and_goes_with_its_topic() {
     Folder::scenario("corrupt-running", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
         let node = &mut cluster.nodes[0];
@@ -85,14 +85,42 @@ fn an_unreadable_record_is_named_and_its_node_goes_on() {
         let kcat = node.kcat().with_limit(Duration::from_secs(10));
         ensure!(kcat.consume("t").is_err(), "the damaged record was served");
         let text = wait_until(PATIENCE, "the operator is told", || {
-            Some(node.log()).filter(|log| log.contains("save what you need of t/0")).context("the log says nothing")
+            Some(node.log()).filter(|log| log.contains("delete the topic of t/0")).context("the log says nothing")
         })?;
         let name = file.file_name().context("a file without a name")?.to_string_lossy();
         ensure!(text.contains(&format!("{name} is damaged at byte")), "the file {name} is not named:\n{text}");
         ensure!(names_place(&text, offset), "no offset in the message is near {offset}:\n{text}");
         let warnings = node.api().get("/v1/status")?.ok()?["warnings"].to_string();
         ensure!(warnings.contains("could not start again"), "{warnings}");
-        node.ensure_ready()
+        node.cli_json(&["topic", "delete", "t"])?;
+        restart_once_rewritten(node)
+    });
+}
+
+fn restart_once_rewritten(node: &mut Node) -> anyhow::Result<()> {
+    wait_until(8 * PATIENCE, "the log is rewritten", || node.log().find("has been rewritten").context("it is not"))?;
+    node.kill()?;
+    node.start(&Start::Up)?;
+    node.wait_ready(PATIENCE).map(drop)
+}
+
+#[test]
+#[ignore = "part of make test-long"]
+fn the_only_copy_of_a_committed_offset_is_restored_from_memory() {
+    Folder::scenario("corrupt-offset", |folder| {
+        let mut cluster = Cluster::start(folder, 1)?;
+        let node = &mut cluster.nodes[0];
+        node.kcat().produce("t", borrowed(&numbered("old", 0..10)), &[], &[])?;
+        let shell = Shell::new(folder, node);
+        let consume = format!("kcat -b {} -q -e -X auto.offset.reset=earliest -G marked-group t", node.kafka);
+        shell.says(&consume, "old")?;
+        damage_log(node, b"marked-group")?;
+        shell.run("rm node1/journal/checkpoint-0-*")?;
+        restart_once_rewritten(node)?;
+        node.kcat().produce("t", borrowed(&numbered("new", 0..1)), &[], &[])?;
+        let read = shell.run(&consume)?;
+        ensure!(read.contains("new") && !read.contains("old"), "{read}");
+        Ok(())
     });
 }
 

@@ -34,8 +34,14 @@ impl<'a> Context<'a> {
 
     /// The same, if the replica has been replayed and its entries in the WAL can be read.
     pub fn archivable(&self, id: GroupId) -> Option<(&'a Group, &'a PartitionReplica)> {
-        self.partition(id)
-            .filter(|(group, it)| group.running() && it.health.is_wal_sound() && it.lost_in_wal.is_empty())
+        self.partition(id).filter(|(group, it)| {
+            group.running() && it.health.is_wal_sound() && (it.lost_in_wal.is_empty() || self.has_no_records(id))
+        })
+    }
+
+    /// A coordinator's partition has no records, so its state is all that it needs.
+    pub fn has_no_records(&self, id: GroupId) -> bool {
+        self.metadata.partitions.get(&id).is_some_and(|it| it.coordinates.is_some())
     }
 
     /// Reads entries from the WAL or, if they have left it, from the archive.

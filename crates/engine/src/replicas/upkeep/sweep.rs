@@ -30,6 +30,8 @@ pub(crate) struct SweepInput {
 pub(crate) enum SweepEffect {
     DropDeletedEntries(Vec<GroupId>),
     RenewWal,
+    /// The damage for which a sweep was requested has left the WAL.
+    ReportRepair,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -41,8 +43,11 @@ enum Step {
     },
     Dropping {
         meta_through: Option<u64>,
+        is_repair: bool,
     },
-    Renewing,
+    Renewing {
+        is_repair: bool,
+    },
 }
 
 #[derive(Default)]
@@ -78,7 +83,7 @@ impl Sweep {
 
     /// The last entry of `__meta` that a checkpoint has to replace.
     pub fn meta_through(&self) -> Option<u64> {
-        if let Step::Dropping { meta_through } = self.step { meta_through } else { None }
+        if let Step::Dropping { meta_through, .. } = self.step { meta_through } else { None }
     }
 
     #[must_use]
@@ -101,9 +106,9 @@ impl Sweep {
                 }
                 assert!(self.is_requested, "a request lasts until its sweep begins");
                 self.is_requested = false;
-                self.is_urgent = false;
                 self.not_before = after(ERASURE_PAUSE_CHECKS);
-                self.step = Step::Dropping { meta_through: input.meta_applied };
+                self.step =
+                    Step::Dropping { meta_through: input.meta_applied, is_repair: std::mem::take(&mut self.is_urgent) };
                 let mut groups = Vec::new();
                 for (id, partition) in partitions {
                     // Records that are in the archive by now need no further sweep when they expire.
@@ -112,15 +117,18 @@ impl Sweep {
                 }
                 return Some(SweepEffect::DropDeletedEntries(groups));
             }
-            Step::Dropping { meta_through } => {
+            Step::Dropping { meta_through, is_repair } => {
                 let has_meta_entries = meta_through.zip(input.meta_first).is_some_and(|(last, first)| first <= last);
                 if !has_meta_entries && !input.is_archiver_dropping {
-                    self.step = Step::Renewing;
+                    self.step = Step::Renewing { is_repair };
                     return Some(SweepEffect::RenewWal);
                 }
             }
-            Step::Renewing if !input.is_wal_renewing => self.step = Step::Idle,
-            Step::Idle | Step::Gathering { .. } | Step::Renewing => {}
+            Step::Renewing { is_repair } if !input.is_wal_renewing => {
+                self.step = Step::Idle;
+                return (is_repair && !self.is_urgent).then_some(SweepEffect::ReportRepair);
+            }
+            Step::Idle | Step::Gathering { .. } | Step::Renewing { .. } => {}
         }
         None
     }

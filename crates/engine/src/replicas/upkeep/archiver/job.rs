@@ -16,8 +16,9 @@ use base::version::SEGMENT_FORMAT;
 use base::{GroupId, ReplicaId};
 use bytes::Bytes;
 use journal::{Checkpoint, Extent};
+use stream::Partition;
 use stream::topic::Retention;
-use wire::Entry;
+use wire::{Entry, SnapshotMeta};
 
 use super::ArchiverEffect;
 use crate::errors::EntryError;
@@ -155,6 +156,16 @@ impl Job {
 
     /// Lets the log begin with the oldest archive file that is retained.
     pub fn begin(&mut self, cx: &mut Context<'_>) -> Result<Step, Stop> {
+        if let Some((group, partition)) = cx.partition(self.group).filter(|(_, it)| !it.lost_in_wal.is_empty()) {
+            assert!(cx.has_no_records(self.group), "records cannot be restored from the state");
+            // The entries cannot be read, so the job takes their result from the running replica.
+            self.target = group.applied;
+            self.archived.meta =
+                SnapshotMeta { index: group.applied, term: group.applied_term, membership: group.membership.clone() };
+            self.archived.basis = group.basis;
+            self.archived.partition = Partition::restore(partition.state.snapshot(), 0);
+            return self.skip(cx, &[]);
+        }
         let files = cx.archive.files(self.group);
         let deleted = files.partition_point(|file| is_deleted(file, self.start_offset));
         if let Some(oldest) = files.get(deleted) {
@@ -169,9 +180,7 @@ impl Job {
         }
         let is_all_deleted =
             deleted == files.len() && self.start_offset >= self.archived.partition.next_offset().max(1);
-        // A coordinator's partition has no records, so its state is all that it needs.
-        let has_no_records = cx.metadata.partitions.get(&self.group).is_some_and(|it| it.coordinates.is_some());
-        if is_all_deleted || has_no_records { self.skip_next(cx) } else { self.begin_file(cx) }
+        if is_all_deleted || cx.has_no_records(self.group) { self.skip_next(cx) } else { self.begin_file(cx) }
     }
 
     pub fn on_base_state_read(&mut self, cx: &mut Context<'_>, state: Result<Bytes, String>) -> Result<Step, Stop> {
