@@ -77,7 +77,7 @@ impl Host {
         self.archive.read_state(6, GROUP, first);
         match self.run().pop() {
             Some(Output::State { token: 6, state }) => Ok(state),
-            Some(Output::Unreadable { reason, .. }) => Err(reason),
+            Some(Output::Unreadable { reason, .. } | Output::StateDamaged { reason, .. }) => Err(reason),
             other => panic!("{other:?}"),
         }
     }
