@@ -10,7 +10,7 @@ use ports::HealthReport;
 
 use crate::limits::ALERTS_OF_A_KIND_MAX;
 
-/// What the checks judge.
+/// The checks derive alerts from these facts.
 pub struct Facts<'a> {
     pub metadata: &'a Metadata,
     pub now: Wall,

@@ -72,7 +72,7 @@ impl Reading {
                 files.iter().position(holds)?
             }
         };
-        // What comes before the first archive file is deleted.
+        // The entries before the first archive file are deleted.
         let begins = |archive_file: &&ArchiveFile| match range.seek {
             None => archive_file.first <= range.low,
             Some(Seek::Offset(offset)) => archive_file.base_offset <= offset,

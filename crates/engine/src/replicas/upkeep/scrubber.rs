@@ -27,7 +27,7 @@ pub(crate) struct ScrubberInput {
     pub is_repairing: bool,
 }
 
-/// What is read at once.
+/// The scrubber reads one such piece at a time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Piece {
     Checkpoint {
