@@ -277,10 +277,7 @@ impl NodeCore {
         }
         self.run_local(|local, view| local.damage.drive(view));
         self.control(|controllers, view| controllers.outbox.drive(view));
-        self.replicas.drive_coordinators(self.now);
-        self.replicas.drive_checkpoints(&self.peers, self.now.mono);
-        self.replicas.drive_retention(self.config.retention_check, self.now);
-        self.replicas.drive_upkeep(&self.peers, self.config.retention_check, self.now);
+        self.replicas.drive(&self.peers, self.now);
         self.take_news();
         for (origin, outcome) in self.replicas.take_delayed(self.now) {
             self.answer(origin, outcome);
@@ -442,13 +439,7 @@ impl NodeCore {
             News::MetaRuns { replayed } => self.meta_runs(replayed),
             News::EndTransaction { coordinator, partition, marker } => self.tell_end(coordinator, partition, marker),
             News::AnswerIfLeader(group, origin, reply) => self.confirm_coordinator(group, origin, reply),
-            News::EntryWanted(group) => {
-                let deletes_nothing = match group {
-                    GroupId::META => Request::Command(metadata::Command::TrimOutbox { through: 0 }),
-                    _ => Request::DeleteRecords { group, offset: 0 },
-                };
-                self.ask(Internal::EntryWanted, Target::Leader(group), deletes_nothing);
-            }
+            News::EntryWanted(group, request) => self.ask(Internal::EntryWanted, Target::Leader(group), *request),
             News::Damaged(group, replica) => self.local.damage.found(group, replica),
             News::Removed(group) => {
                 self.forget_leader(group);
@@ -467,7 +458,7 @@ impl NodeCore {
 
     fn answer_paced(&mut self, answer: Answer) {
         let Some(answer) = self.pass_in_sync(answer) else { return };
-        if let Some((origin, outcome)) = self.replicas.pacing.pass(answer, self.now.mono) {
+        if let Some((origin, outcome)) = self.replicas.partitions.pacing.pass(answer, self.now.mono) {
             self.answer(origin, outcome);
         }
     }
@@ -568,9 +559,8 @@ impl NodeCore {
         for answer in answers {
             self.answer_paced(answer);
         }
-        match group {
-            GroupId::META => self.meta_advanced(),
-            _ => self.with_replicas(|replicas, _| replicas.settle_repeats(group)),
+        if group == GroupId::META {
+            self.meta_advanced();
         }
         if begins_term {
             self.activate(group, term);

@@ -9,6 +9,12 @@ use crate::io::Purpose;
 use crate::{Extent, Journal, Occupancy};
 
 impl Journal {
+    /// Whether the hard link that [`Journal::pin`] asks for is durable.
+    #[must_use]
+    pub fn is_pinned(&self, segment: u64) -> bool {
+        self.running().is_some_and(|running| running.pool.is_pinned(segment))
+    }
+
     /// The place of a durable entry.
     #[must_use]
     pub fn extent(&self, group: GroupId, index: u64) -> Option<Extent> {

@@ -94,9 +94,13 @@ impl Pool {
         }
     }
 
+    pub(crate) fn is_pinned(&self, segment: u64) -> bool {
+        self.pinned.contains_key(&segment)
+    }
+
     /// See [`crate::Journal::pin`].
     pub(crate) fn pin(&mut self, segment: u64, io: &mut Io) -> bool {
-        let pinned = self.pinned.contains_key(&segment);
+        let pinned = self.is_pinned(segment);
         let live = self.live.get_mut(&segment).expect("only a segment of the log is pinned");
         if !pinned && !std::mem::replace(&mut live.linking, true) {
             io.issue(

@@ -84,7 +84,7 @@ impl NodeCore {
         let is_voter = voters.contains(&me);
         voters.extend(self.leaders.leader(GroupId::META));
         voters.retain(|node| *node != me && !metadata.departed.contains_key(node));
-        Some(Neighbours { partners: self.replicas.partners.clone(), voters, is_voter })
+        Some(Neighbours { partners: self.replicas.placement.partners.clone(), voters, is_voter })
     }
 
     /// The old and the new ones while they change. Engines other than the first know none.

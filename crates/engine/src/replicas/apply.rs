@@ -28,13 +28,14 @@ impl Replicas {
                 Err(error) => return self.fatal(format!("group {group}: membership entry unreadable: {error}")),
             }
         }
-        let command = match replica.machine.kind().apply(self, group, &entry, now) {
+        let machine = replica.machine.kind();
+        let command = match machine.apply(self, group, &entry, now) {
             Ok(command) => command,
             Err(reason) => return self.fatal(reason),
         };
         let index = entry.index;
         self.applied(group, entry, command);
-        self.coordinator_applied(group, index, now);
+        machine.on_applied(self, group, index, now);
     }
 
     /// Advances the applied index, and answers the requests whose outcome this entry decides.
@@ -88,7 +89,8 @@ mod tests {
 
     use super::*;
     use crate::core::NodeCore;
-    use crate::replicas::{Group, GroupStage, Machine, PartitionReplica};
+    use crate::replicas::partition::PartitionReplica;
+    use crate::replicas::{Group, GroupStage, Machine};
     use crate::requests::tests::{at, core};
 
     const PARTITION: GroupId = GroupId(7);

@@ -14,8 +14,8 @@ use metadata::Command;
 use stream::BatchHeader;
 use wire::{Entry, EntryKind};
 
-use super::journal_io::ReadFor;
 use super::partition::Health;
+use super::reads::ReadFor;
 use super::upkeep::{Damage, Scrubbed};
 use super::{News, Replicas};
 use crate::errors::{EntryError, error};
@@ -189,7 +189,9 @@ impl Replicas {
         };
         match (self.reads.end(token), verdict) {
             (Some(ReadFor::Raft { group, token }), _) => self.raft.entries_fetched(group, token, None),
-            (Some(ReadFor::Cleaner(_)), _) => self.with_cleaner(|cleaner, cx| cleaner.on_piece_read(cx, token, None)),
+            (Some(ReadFor::Cleaner { pass, .. }), _) => {
+                self.with_cleaner(|cleaner, cx| cleaner.on_piece_read(cx, pass, None))
+            }
             (Some(ReadFor::Scrubber(_)), _) => {
                 let outcome = if verdict == Verdict::Repairing { Scrubbed::Repairing } else { Scrubbed::Unreadable };
                 self.scrubbed(outcome(damage.flaw));

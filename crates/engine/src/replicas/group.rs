@@ -1,4 +1,4 @@
-//! What a replica of any Raft group keeps in memory: its role, its progress, and the requests that wait for it.
+//! A replica of any Raft group has a role, an applied index, and requests that wait for its entries.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -53,12 +53,6 @@ pub(crate) struct PendingProduce {
     pub base_offset: i64,
 }
 
-/// A retry of batches that the partition has taken before. It is answered once the original is applied.
-pub(crate) struct Retry {
-    pub produce: PendingProduce,
-    pub last_offset: i64,
-}
-
 /// A write batch of the journal that holds entries of a replica, and is not durable yet.
 #[derive(Clone, Copy)]
 pub(crate) struct InFlightWriteBatch {
@@ -75,7 +69,7 @@ pub(crate) struct Group {
     pub applied_term: u64,
     /// The membership as of `applied`.
     pub membership: Membership,
-    /// Of a partition, the newest table of `__meta` that a change of its members up to `applied` was based on.
+    /// The index of the newest tables on which an applied change of members was based. `__meta` does not use it.
     pub basis: u64,
     pub role: Role,
     pub term: u64,
@@ -85,10 +79,7 @@ pub(crate) struct Group {
     pub led_since: Option<Mono>,
     /// Requests by the index that must be applied before they are answered.
     pub waiters: BTreeMap<u64, Waiter>,
-    /// Requests with acks=1, by the index that must be durable here before they are answered.
-    pub unsynced: BTreeMap<u64, PendingProduce>,
     pub write_batches: VecDeque<InFlightWriteBatch>,
-    pub repeats: Vec<Retry>,
     pub stats: GroupStats,
 }
 
@@ -107,9 +98,7 @@ impl Group {
             active: false,
             led_since: None,
             waiters: BTreeMap::new(),
-            unsynced: BTreeMap::new(),
             write_batches: VecDeque::new(),
-            repeats: Vec::new(),
             stats: GroupStats::default(),
         }
     }

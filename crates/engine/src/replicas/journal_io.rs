@@ -1,135 +1,17 @@
-//! The journal works for all replicas, and answers later. This module remembers who waits for each read, and passes the
-//! journal's outputs to the replicas that they concern.
+//! The journal works for all replicas, and answers later. This module passes its outputs to the replicas that they concern.
 
-use std::collections::BTreeMap;
-
-use base::simulation::{Mark, mark};
-use base::{GroupId, Mono, NodeId, Now};
+use base::simulation::{Mark, mark, mark_if};
+use base::{GroupId, Mono, Now};
 use journal::{CheckpointPart, DiskDone, DiskError, DiskOp, OpId, Output, ReadError};
 use stream::Seek;
-use wire::{Entry, EntryPull, RecordsPull};
+use wire::Entry;
 
 use super::disk_retries::Completion;
+use super::group::GroupStage;
 use super::raft_io::Step;
-use super::state_records::DamagedState;
-use super::upkeep::StateRebuild;
+use super::reads::ReadFor;
 use super::{News, Replicas};
 use crate::Effect;
-use crate::limits::LOG_READS_FOR_OTHERS_MAX;
-use crate::origin::Origin;
-
-/// Why something is being read from the journal.
-pub(crate) enum ReadFor {
-    /// Recovery of a replica.
-    Replay(GroupId),
-    /// Raft, for a follower that lags.
-    Raft {
-        group: GroupId,
-        token: u64,
-    },
-    /// The archiver.
-    Archive(GroupId),
-    /// One entry, for a replica in which it is damaged.
-    ServeEntry {
-        to: NodeId,
-        pull: EntryPull,
-    },
-    Scrubber(GroupId),
-    /// The state record before a damaged one.
-    BaseOfState(Box<DamagedState>),
-    /// The entries between the two.
-    EntriesOfState(Box<DamagedState>, StateRebuild),
-    /// Compaction.
-    Cleaner(GroupId),
-    /// Our compacted records, for a replica that lacks them.
-    ServeRecords {
-        to: NodeId,
-        pull: RecordsPull,
-    },
-    /// A consumer.
-    Consumer(Origin, GroupId),
-    /// Our own checkpoint, at recovery.
-    Load {
-        group: GroupId,
-        loaded: Vec<u8>,
-    },
-    /// Our checkpoint, for a joiner.
-    Serve {
-        to: NodeId,
-        group: GroupId,
-        index: u64,
-    },
-}
-
-impl ReadFor {
-    /// Whether a client or another node has asked for the read. Only those reads need a limit: the others are bounded
-    /// by the groups on this node.
-    fn is_for_others(&self) -> bool {
-        matches!(
-            self,
-            ReadFor::Consumer(..) | ReadFor::Serve { .. } | ReadFor::ServeRecords { .. } | ReadFor::ServeEntry { .. }
-        )
-    }
-
-    fn group(&self) -> GroupId {
-        match *self {
-            ReadFor::Replay(group)
-            | ReadFor::Archive(group)
-            | ReadFor::Scrubber(group)
-            | ReadFor::Cleaner(group)
-            | ReadFor::Consumer(_, group)
-            | ReadFor::Raft { group, .. }
-            | ReadFor::Load { group, .. }
-            | ReadFor::Serve { group, .. } => group,
-            ReadFor::BaseOfState(ref damaged) | ReadFor::EntriesOfState(ref damaged, _) => damaged.group,
-            ReadFor::ServeRecords { pull, .. } => pull.group,
-            ReadFor::ServeEntry { pull, .. } => pull.group,
-        }
-    }
-}
-
-/// Reads under way, by token.
-#[derive(Default)]
-pub(crate) struct Reads {
-    next: u64,
-    under_way: BTreeMap<u64, ReadFor>,
-    for_others: usize,
-}
-
-impl Reads {
-    /// The token of a read for one of our own groups.
-    pub fn begin(&mut self, what: ReadFor) -> u64 {
-        self.for_others += usize::from(what.is_for_others());
-        self.next += 1;
-        self.under_way.insert(self.next, what);
-        self.next
-    }
-
-    /// The same of a read for others; `None` while there are [`LOG_READS_FOR_OTHERS_MAX`].
-    pub fn begin_for_others(&mut self, what: ReadFor) -> Option<u64> {
-        debug_assert!(what.is_for_others());
-        (self.for_others < LOG_READS_FOR_OTHERS_MAX).then(|| self.begin(what))
-    }
-
-    /// Whether this node can do without the result.
-    pub fn is_optional(&self, token: u64) -> bool {
-        matches!(
-            self.under_way.get(&token),
-            Some(ReadFor::Scrubber(_) | ReadFor::EntriesOfState(..) | ReadFor::ServeEntry { .. })
-        )
-    }
-
-    /// How many there are.
-    pub fn under_way(&self) -> usize {
-        self.under_way.len()
-    }
-
-    pub fn end(&mut self, token: u64) -> Option<ReadFor> {
-        let what = self.under_way.remove(&token)?;
-        self.for_others -= usize::from(what.is_for_others());
-        Some(what)
-    }
-}
 
 /// Says what an operator can do about a journal that cannot be used.
 fn with_remedy(error: &journal::JournalError) -> String {
@@ -175,19 +57,7 @@ impl Replicas {
         self.stirred |= !matches!(output, Output::Disk(_) | Output::Persisted { .. });
         match output {
             Output::Disk(op) => self.submit(op),
-            Output::Recovered(groups) => {
-                // The process before may have ended between a deletion and its sweep.
-                if !groups.is_empty() {
-                    self.upkeep.sweep.request();
-                }
-                self.recovered = groups.into_iter().map(|group| (group.group, group)).collect();
-                let files = self.journal.take_archive_files();
-                let replica = |group: GroupId| self.recovered.get(&group).map(|found| found.replica);
-                self.archive.start(files, |group, of| replica(group) == Some(of));
-                let meta = self.recovered.remove(&GroupId::META);
-                self.archive.await_groups(self.recovered.keys().copied());
-                self.tell(News::Recovered(meta));
-            }
+            Output::Recovered(groups) => self.on_recovered(groups),
             Output::Persisted { write_batch } => self.persisted(write_batch, now),
             Output::Read { token, result, verified } => self.log_was_read(token, result, verified),
             Output::MoveBlocked(record) => self.on_record_in_the_way(record),
@@ -205,36 +75,6 @@ impl Replicas {
         true
     }
 
-    /// Tells Raft that all write batches up to this one are durable, and answers the produce requests with acks=1.
-    fn persisted(&mut self, write_batch: u64, now: Now) {
-        assert!(
-            write_batch < self.next_write_batch,
-            "write batch {write_batch} is durable, so it must have been appended"
-        );
-        self.stats.write_batches_persisted(write_batch, now.mono);
-        self.raft.persisted(write_batch);
-        let mut synced = Vec::new();
-        self.appending.retain(|id| {
-            let Some(group) = self.groups.get_mut(id) else { return false };
-            let mut durable_index = 0;
-            while let Some(oldest) = group.write_batches.front().copied()
-                && oldest.number <= write_batch
-            {
-                durable_index = oldest.last_index;
-                group.write_batches.pop_front();
-            }
-            while let Some(oldest) = group.unsynced.first_entry()
-                && *oldest.key() <= durable_index
-            {
-                synced.push(oldest.remove());
-            }
-            !group.write_batches.is_empty()
-        });
-        for produce in synced {
-            self.answer_produced(produce);
-        }
-    }
-
     /// Reads entries from the WAL or, if they have left it, from the archive.
     pub(super) fn read_entries(
         &mut self,
@@ -244,20 +84,25 @@ impl Replicas {
         seek: Option<Seek>,
         bytes_max: usize,
     ) {
-        self.split().1.read(token, archive::Range { group, low, high, seek, bytes_max });
+        let first = self.journal.first_index(group).unwrap_or(0);
+        if low < first && !self.archive.files(group).is_empty() {
+            mark(Mark::ArchiveRead);
+            return self.archive.read(token, archive::Range { group, low, high: high.min(first - 1), seek, bytes_max });
+        }
+        self.journal.probe(token, group, low, high, bytes_max);
     }
 
     pub(super) fn log_was_read(&mut self, token: u64, mut result: Result<Vec<Entry>, ReadError>, verified: bool) {
         if let Err(ReadError::Record(record)) = result {
-            if self.upkeep.archiver.awaits(token).is_some() {
-                self.upkeep.archiver.stop(&mut self.archive, record.group);
+            if self.is_awaited_by_archiver(token) {
+                self.with_archiver(|archiver, _| archiver.stop(record.group));
                 self.on_record_in_the_way(record);
             } else if record.term.is_some() {
                 return self.read_failed(token, record.into());
             }
         }
         if !verified
-            && let Some(reader) = self.reads.under_way.get(&token)
+            && let Some(reader) = self.reads.reader(token)
             && let Ok(entries) = &mut result
         {
             let group = reader.group();
@@ -265,7 +110,7 @@ impl Replicas {
                 repair.substitute(entries);
             }
             // These two have to get past a batch that is lost.
-            let decides_itself = matches!(reader, ReadFor::Replay(_) | ReadFor::Archive(_));
+            let decides_itself = matches!(reader, ReadFor::Replay(_) | ReadFor::Archiver { .. });
             if !decides_itself && !self.keep_sound(token, group, entries) {
                 return;
             }
@@ -278,18 +123,35 @@ impl Replicas {
             (Some(ReadFor::Raft { group, token }), result) => {
                 self.raft.entries_fetched(group, token, result.ok());
             }
-            (Some(ReadFor::Archive(_)), Ok(entries)) => self.on_read_for_archiver(token, entries, verified),
+            (Some(ReadFor::Archiver { job, .. }), Ok(entries)) => self.on_read_for_archiver(job, entries, verified),
             (Some(ReadFor::Scrubber(group)), result) => self.on_entries_scrubbed(group, result),
             (Some(ReadFor::EntriesOfState(damaged, rebuild)), result) => {
                 self.on_entries_of_state(*damaged, rebuild, result.ok())
             }
             (Some(ReadFor::ServeEntry { to, pull }), result) => self.serve_entry(to, pull, result),
-            (Some(ReadFor::Cleaner(_)), result) => {
-                self.with_cleaner(|cleaner, cx| cleaner.on_piece_read(cx, token, result.ok()))
+            (Some(ReadFor::Cleaner { pass, .. }), result) => {
+                self.with_cleaner(|cleaner, cx| cleaner.on_piece_read(cx, pass, result.ok()))
             }
             (Some(ReadFor::ServeRecords { to, pull }), Ok(batches)) => self.serve_records(to, pull, batches),
             (Some(ReadFor::Consumer(origin, _)), result) => self.consumer_read(origin, result),
             _ => {}
+        }
+    }
+
+    /// A checkpoint is durable: a birth, one of our own, or an installed one.
+    fn checkpoint_done(&mut self, group: GroupId, index: u64, now: Now) {
+        mark_if(Mark::CheckpointEndedAfterRemoval, || !self.groups.contains_key(&group));
+        let Some(entry) = self.groups.get(&group) else { return };
+        if let GroupStage::Birth(birth) = &entry.stage {
+            if birth.meta.index == index {
+                self.on_first_checkpoint_durable(group, now);
+            }
+            return;
+        }
+        let machine = entry.machine.kind();
+        match self.installed(group, index) {
+            Some((meta, snapshot)) => machine.finish_install(self, group, meta, snapshot),
+            None => machine.on_checkpoint_durable(self, group, index),
         }
     }
 
@@ -309,27 +171,5 @@ impl Replicas {
             (Some(ReadFor::Serve { to, group, index }), result) => self.serve_part(to, group, index, result.ok()),
             _ => {}
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn reads_for_others_are_bounded_and_those_of_our_own_groups_are_not_held_up() {
-        let mut reads = Reads::default();
-        let serve = || ReadFor::Serve { to: NodeId(2), group: GroupId::META, index: 7 };
-        let consumer = || ReadFor::Consumer(Origin::Local(1), GroupId(1));
-        let first = reads.begin_for_others(serve()).expect("there is room");
-        for _ in 1..LOG_READS_FOR_OTHERS_MAX {
-            reads.begin_for_others(consumer()).expect("there is room");
-        }
-        assert_eq!(reads.begin_for_others(consumer()), None);
-        let own = reads.begin(ReadFor::Replay(GroupId::META));
-        assert!(reads.end(own).is_some() && reads.end(own).is_none());
-        assert_eq!(reads.begin_for_others(serve()), None, "one of our own made no room");
-        assert!(reads.end(first).is_some());
-        assert!(reads.begin_for_others(consumer()).is_some());
     }
 }

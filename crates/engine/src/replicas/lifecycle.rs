@@ -1,32 +1,64 @@
 //! The tables of `__meta` say which replicas belong here. This module creates and removes replicas to match them.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use base::simulation::{Mark, Plant, mark_if, planted};
 use base::{GroupId, NodeId, Now, ReplicaId};
 use bytes::Bytes;
 use journal::{Checkpoint, RecoveredGroup};
-use metadata::Metadata;
+use metadata::{Metadata, PartitionRecord};
 use multiraft::GroupInit;
 use wire::{HardState, Membership, SnapshotMeta};
 
 use super::group::{Group, GroupStage};
+use super::waiters::replica_removed;
 use super::{Machine, News, Replicas};
+use crate::machines::Subset;
 
 /// Index and term of the checkpoint that every group is born with.
 const BIRTH: u64 = 1;
 
+/// Tracks the replicas that belong on this node, and those that it has without running them.
+#[derive(Default)]
+pub(crate) struct Placement {
+    /// The groups that have a replica on this node, in any shard.
+    own: Subset<GroupId, PartitionRecord>,
+    /// The other nodes with replicas of those.
+    pub partners: BTreeSet<NodeId>,
+    /// The journal has these replicas, but the tables have not named them yet.
+    recovered: BTreeMap<GroupId, RecoveredGroup>,
+    /// The journal and the archive are removing these groups.
+    removing: BTreeSet<GroupId>,
+}
+
 impl Replicas {
-    /// A joiner's replica of `__meta`: it has nothing and is told everything.
+    /// Takes the replicas that the journal has found. All but `__meta` wait for the tables to name them.
+    pub(super) fn on_recovered(&mut self, groups: Vec<RecoveredGroup>) {
+        // The process before may have ended between a deletion and its sweep.
+        if !groups.is_empty() {
+            self.upkeep.sweep.request();
+        }
+        self.placement.recovered = groups.into_iter().map(|group| (group.group, group)).collect();
+        let files = self.journal.take_archive_files();
+        let replica = |group: GroupId| self.placement.recovered.get(&group).map(|found| found.replica);
+        self.archive.start(files, |group, of| replica(group) == Some(of));
+        let meta = self.placement.recovered.remove(&GroupId::META);
+        self.archive.await_groups(self.placement.recovered.keys().copied());
+        self.tell(News::Recovered(meta));
+    }
+
+    /// Creates a joiner's empty replica of `__meta`.
     pub fn await_checkpoint(&mut self, replica: ReplicaId) {
         let checkpoint = Checkpoint::install(GroupId::META, replica, SnapshotMeta::default(), Bytes::new(), None);
         self.write_birth(checkpoint, Machine::Meta);
     }
 
-    /// The first replica of a new cluster's `__meta`.
+    /// Creates the first replica of a new cluster's `__meta`.
     pub fn bootstrap_meta(&mut self, replica: ReplicaId, state: &Metadata) {
         self.bootstrap_group(GroupId::META, replica, Machine::Meta, vec![replica], state.encode());
     }
 
-    fn bootstrap_group(
+    pub(super) fn bootstrap_group(
         &mut self,
         group: GroupId,
         replica: ReplicaId,
@@ -71,55 +103,24 @@ impl Replicas {
         };
         self.raft.create(init);
         self.answer_early_vote(group, now);
-        self.unpublished.insert(group);
-        machine.on_born(self, &checkpoint.state);
+        machine.on_born(self, group, &checkpoint.state);
     }
 
-    /// Takes a whole new state of the cluster; whether this node can live with it.
-    pub(super) fn replace_metadata(&mut self, metadata: Metadata) -> bool {
-        let cluster = self.config.cluster;
-        if metadata.cluster != cluster {
-            self.fatal(format!(
-                "the journal belongs to cluster {}, but the data directory's cluster record names cluster {cluster}: the \
-                 two come from different nodes",
-                metadata.cluster
-            ));
-            return false;
-        }
-        if let Some(reason) = self.outdated(metadata.cluster_version) {
-            self.fatal(reason);
-            return false;
-        }
-        let members_before = self.metadata.nodes.clone();
-        self.metadata.replace(metadata);
-        self.tell(News::MetaReplaced { members_before });
-        true
-    }
-
-    /// Why this node cannot go on in a cluster at that version; `None`: it can.
-    pub fn outdated(&self, active: base::ClusterVersion) -> Option<String> {
-        let versions = self.config.me.versions;
-        (!versions.contains(active)).then(|| {
-            format!(
-                "the cluster is at cluster version {active}, and this node supports {versions}: upgrade muster on \
-                 this node, or raise its --cluster-version-max. No data is lost"
-            )
-        })
-    }
-
-    /// Lets the partitions on this node follow the table: born, recovered, or removed. Only the leader's committed word
-    /// counts, and what the table does not know *yet* is left alone: a group with a higher number than any in it, and, until
-    /// the table is known to be `current`, a replica found in the journal. Nor is any born until then: a restarted process
-    /// begins with an older table than the one it stopped with, and a replica that it removed would come back under its old
-    /// id, without its memory.
+    /// Creates, recovers and removes replicas as the table says. A group with a higher id than any in the table is left alone.
+    ///
+    /// A restarted process begins with an older table than the one that it stopped with. Until the table is `current`, a replica
+    /// from the journal is therefore not removed, and none is created: a removed one would return under its old id, without its log.
     pub fn follow_table(&mut self, me: NodeId, current: bool, now: Now) {
-        let changes = self.own.follow(&self.metadata.partitions, |partition| partition.replica_on(me).is_some());
+        let changes =
+            self.placement.own.follow(&self.metadata.partitions, |partition| partition.replica_on(me).is_some());
         if changes.concern_subset {
-            let nodes = self.own.values().flat_map(|partition| &partition.replicas).map(|replica| replica.node);
-            self.partners = nodes.filter(|node| *node != me).collect();
+            let nodes =
+                self.placement.own.values().flat_map(|partition| &partition.replicas).map(|replica| replica.node);
+            self.placement.partners = nodes.filter(|node| *node != me).collect();
         }
         changes.deleted.into_iter().for_each(|group| self.tell(News::Deleted(group)));
         let wanted: Vec<_> = self
+            .placement
             .own
             .values()
             .filter(|p| self.config.engines.of_group(p.group) == self.config.engine)
@@ -130,9 +131,9 @@ impl Replicas {
         let gone = |group: &GroupId| {
             *group != GroupId::META
                 && (group.0 <= highest || planted(Plant::UnknownReplicaRemoved))
-                && !self.own.contains(group)
+                && !self.placement.own.contains(group)
         };
-        let parked = (current || planted(Plant::UnknownReplicaRemoved)).then(|| self.recovered.keys());
+        let parked = (current || planted(Plant::UnknownReplicaRemoved)).then(|| self.placement.recovered.keys());
         let held = self.groups.keys().chain(parked.into_iter().flatten()).copied();
         for group in held.filter(gone).collect::<Vec<_>>() {
             self.remove_group(group);
@@ -140,20 +141,20 @@ impl Replicas {
         for (group, replica) in wanted {
             self.start_replica(group, replica, current, now);
         }
-        mark_if(Mark::ReplicaParked, || !self.recovered.is_empty());
+        mark_if(Mark::ReplicaParked, || !self.placement.recovered.is_empty());
     }
 
     fn start_replica(&mut self, group: GroupId, replica: ReplicaId, current: bool, now: Now) {
-        if self.removing.contains(&group) {
+        if self.placement.removing.contains(&group) {
             return; // Its predecessor's removal is under way; then the table is looked at again.
         }
         let Some(record) = self.metadata.partitions.get(&group) else { return };
         let machine = Machine::placed(self, record);
         let born = record.born.clone();
-        match self.recovered.remove(&group) {
+        match self.placement.recovered.remove(&group) {
             Some(recovered) if recovered.replica == replica => self.recover_group(recovered, machine, now),
             Some(_) if current => self.remove_group(group),
-            Some(recovered) => drop(self.recovered.insert(group, recovered)),
+            Some(recovered) => drop(self.placement.recovered.insert(group, recovered)),
             // Another replica id than before: the old one is forgotten first.
             None if self.groups.contains_key(&group) => self.remove_group(group),
             None if current => self.bootstrap_group(group, replica, machine, born, Bytes::new()),
@@ -163,19 +164,22 @@ impl Replicas {
     }
 
     fn remove_group(&mut self, group: GroupId) {
-        let parked = self.recovered.remove(&group);
+        let parked = self.placement.recovered.remove(&group);
         mark_if(Mark::ParkedReplicaRemoved, || parked.is_some());
         self.early_votes.remove(&group);
         self.stop_upkeep(group);
         self.stop_pulling(group);
-        self.stop_coordinating(group);
+        if let Some(machine) = self.machine(group) {
+            machine.on_removed(self, group);
+        }
         if let Some(entry) = self.groups.remove(&group) {
             mark_if(Mark::ReplicaRemovedWithRound, || !entry.write_batches.is_empty());
-            self.abandon(entry, "the partition was deleted");
+            for waiter in entry.waiters.into_values() {
+                self.answer(waiter.what.origin(), Err(replica_removed()));
+            }
             self.raft.remove(group);
         }
-        self.unpublished.remove(&group);
-        if self.removing.insert(group) {
+        if self.placement.removing.insert(group) {
             self.journal.remove(group);
         }
         self.tell(News::Removed(group));
@@ -183,7 +187,7 @@ impl Replicas {
 
     /// Journal and archive have forgotten a group.
     pub(super) fn removed(&mut self, group: GroupId) {
-        self.removing.remove(&group);
+        self.placement.removing.remove(&group);
         self.tell(News::Forgotten);
     }
 

@@ -2,35 +2,39 @@
 //!
 //! Each call reports an event. The caller then takes the resulting [`News`], in order. Entries are applied one at a
 //! time, so that a request which waits for an entry sees the state right after it.
+//!
+//! | subject | modules |
+//! |---|---|
+//! | a replica's life | [`lifecycle`], [`replay`], [`pulls`] |
+//! | an entry's way | [`raft_io`], [`write_batches`], [`journal_io`], [`apply`], [`waiters`] |
+//! | the kinds of group | [`machine`], with [`partition`] and [`meta_checkpoints`] |
+//! | background work | [`upkeep`], [`scrubbing`] |
+//! | failed reads | [`disk_retries`], [`damage`], [`repairs`] |
 
 mod apply;
-mod archived;
-mod cache;
-mod checkpoints;
-mod compacted;
-mod coordinating;
 mod damage;
 mod disk_retries;
+#[cfg(test)]
+#[path = "../../../journal/tests/support/mod.rs"]
+mod fake_disk;
 mod group;
 mod journal_io;
 mod lifecycle;
 mod machine;
-mod outlines;
-mod pacing;
+mod meta_checkpoints;
 mod partition;
-mod produce;
 mod pulls;
 mod raft_io;
+mod reads;
 mod repairs;
 mod replay;
-mod retention;
 mod scrubbing;
-mod spans;
-mod state_records;
 mod stats;
 mod upkeep;
+mod waiters;
+mod write_batches;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use archive::Archive;
 use base::{GroupId, Millis, NodeId, Now, ReplicaId};
@@ -40,35 +44,34 @@ use metadata::{CommandResult, NodeRecord};
 use multiraft::{MultiRaft, MultiRaftConfig, Outgoing, ReadState, RoleChange};
 use wire::{Entry, PeerMessage, RaftMessage};
 
-pub(crate) use self::archived::{Archived, checkpoint_from, partition_from};
-use self::cache::CacheBudget;
-use self::checkpoints::Checkpoints;
 pub(crate) use self::damage::DamagedBatch;
 use self::disk_retries::DiskRetries;
 pub(crate) use self::group::{Group, GroupStage};
-use self::journal_io::Reads;
+use self::lifecycle::Placement;
 pub(crate) use self::machine::Machine;
-use self::machine::StateMachine;
-use self::pacing::{LogState, Pacing};
-use self::partition::PartitionReplica;
-pub(crate) use self::produce::NotTaken;
+use self::machine::{EntryForm, StateMachine};
+use self::meta_checkpoints::Checkpoints;
+use self::partition::Partitions;
+pub(crate) use self::partition::archived::{Archived, checkpoint_from, partition_from};
+pub(crate) use self::partition::produce::NotTaken;
 use self::pulls::Pulls;
 use self::raft_io::Step;
-use self::retention::RetentionClock;
+use self::reads::Reads;
 pub(crate) use self::stats::Stats;
 pub use self::upkeep::Density;
 use self::upkeep::Upkeep;
-use crate::limits::CACHE_SHARE;
+use self::write_batches::WriteBatches;
 pub(crate) use crate::machines::coordinators::{CoordinatorEvent, CoordinatorRequest};
-use crate::machines::{StateBudget, Subset, Tables};
+use crate::machines::{StateBudget, Tables};
 use crate::node::clocks::Clocks;
+use crate::node::directory::Peers;
 use crate::origin::Origin;
-use crate::{CoreConfig, Effect, Outcome, Reply};
+use crate::{CoreConfig, Effect, Outcome, Reply, Request, Worked};
 
 /// A waiting request and its outcome.
 pub(crate) type Answer = (Origin, Outcome);
 
-/// What the rest of the node has to know or to do.
+/// The replicas tell the rest of the node what has happened, and what it has to do.
 pub(crate) enum News {
     /// The driver carries this out unchanged.
     Effect(Effect),
@@ -97,21 +100,21 @@ pub(crate) enum News {
     },
     /// A replica cannot read records that others have.
     Damaged(GroupId, ReplicaId),
-    /// A group needs another entry, whatever it says.
-    EntryWanted(GroupId),
+    /// A group needs another entry, which this request to its leader appends.
+    EntryWanted(GroupId, Box<Request>),
     /// A coordinator here has a transaction end in a partition.
     EndTransaction {
         coordinator: GroupId,
         partition: GroupId,
         marker: Marker,
     },
-    /// What a coordinator here says, provided that it has not been replaced.
+    /// A coordinator's reply is sent once a quorum has confirmed its leadership.
     AnswerIfLeader(GroupId, Origin, Reply),
     /// A replica is gone from here.
     Removed(GroupId),
     /// A partition is gone from the tables.
     Deleted(GroupId),
-    /// The journal has forgotten it.
+    /// The journal and the archive have forgotten a removed replica.
     Forgotten,
     /// The node must stop.
     Fatal(String),
@@ -159,45 +162,34 @@ pub(crate) struct AppliedCommand {
 pub(crate) struct Replicas {
     /// The configuration at the start.
     config: CoreConfig,
+    pub clocks: Clocks,
+    pub stats: Stats,
+
+    // All groups share the disk.
     pub journal: Journal,
     pub archive: Archive,
-    upkeep: Upkeep,
-    pub raft: MultiRaft,
-    next_write_batch: u64,
-    /// Groups with entries that are not durable yet.
-    appending: BTreeSet<GroupId>,
-    pub pacing: Pacing,
-    cache: CacheBudget,
-    pub groups: BTreeMap<GroupId, Group>,
-    /// The state of `__meta`.
-    pub metadata: Tables,
-    /// The partitions that have a replica on this node, in any shard.
-    own: Subset<GroupId, metadata::PartitionRecord>,
-    /// The other nodes with replicas of those.
-    pub partners: BTreeSet<NodeId>,
-    pub budget: StateBudget,
-    /// Replicas found in the journal whose record in `__meta` is not (yet) known.
-    recovered: BTreeMap<GroupId, RecoveredGroup>,
-    /// Groups whose removal from the journal is under way.
-    removing: BTreeSet<GroupId>,
-    /// Requests for votes to replicas that do not run yet.
-    early_votes: BTreeMap<GroupId, RaftMessage>,
+    write_batches: WriteBatches,
     pub reads: Reads,
     retries: DiskRetries,
-    checkpoints: Checkpoints,
-    pulls: Pulls,
-    pub clocks: Clocks,
-    retention: RetentionClock,
-    /// The partitions whose coordinator this node is.
-    coordinated: BTreeSet<GroupId>,
-    pub stats: Stats,
     pub disk_full: bool,
+    upkeep: Upkeep,
+
+    // All groups are placed and replicated alike.
+    pub raft: MultiRaft,
+    pub groups: BTreeMap<GroupId, Group>,
+    pub placement: Placement,
+    pulls: Pulls,
+    /// Requests for votes to replicas that do not run yet.
+    early_votes: BTreeMap<GroupId, RaftMessage>,
+
+    // Each kind of group has state of its own.
+    pub metadata: Tables,
+    pub budget: StateBudget,
+    checkpoints: Checkpoints,
+    pub partitions: Partitions,
+
     /// Something has happened since the controllers last ran, other than that records were written or read.
     pub stirred: bool,
-    /// Bytes of entries taken from leaders and not handed to the journal yet.
-    taken: u64,
-    /// Partitions with news for their readers.
-    unpublished: BTreeSet<GroupId>,
     steps: VecDeque<Step>,
     news: Vec<News>,
 }
@@ -216,48 +208,46 @@ impl Replicas {
             archive: Archive::default(),
             upkeep: Upkeep::default(),
             raft,
-            next_write_batch: 1,
-            appending: BTreeSet::new(),
-            pacing: Pacing::default(),
-            cache: CacheBudget::default(),
+            write_batches: WriteBatches::default(),
+            placement: Placement::default(),
+            partitions: Partitions::default(),
             groups: BTreeMap::new(),
             metadata: Tables::default(),
-            own: Subset::default(),
-            partners: BTreeSet::new(),
             budget: StateBudget::default(),
-            recovered: BTreeMap::new(),
-            removing: BTreeSet::new(),
             early_votes: BTreeMap::new(),
             reads: Reads::default(),
             retries: DiskRetries::default(),
             checkpoints: Checkpoints::default(),
             pulls: Pulls::default(),
             clocks: Clocks::default(),
-            retention: RetentionClock::default(),
-            coordinated: BTreeSet::new(),
             stats: Stats::new(now.mono),
             disk_full: false,
             stirred: true,
-            taken: 0,
-            unpublished: BTreeSet::new(),
             steps: VecDeque::new(),
             news: Vec::new(),
             config: config.clone(),
         }
     }
 
-    /// Acknowledgements that were delayed for the archiver, and are due.
-    pub fn take_delayed(&mut self, now: Now) -> Vec<Answer> {
-        let log = LogState {
-            bytes: self.journal.log_bytes(),
-            segment_bytes: self.config.segment_bytes,
-            groups: self.groups.len(),
-            archiving: self.upkeep.archiver.archiving().is_some(),
-        };
-        self.pacing.release(&log, now.mono)
+    pub fn worked(&mut self, worked: Worked, now: Now) {
+        match worked {
+            Worked::Encoded { index, bytes } => self.encoded(index, bytes),
+            Worked::Cleaned { token, piece } => {
+                self.with_cleaner(|cleaner, cx| cleaner.on_piece_cleaned(cx, token, piece))
+            }
+            Worked::Decoded { index, state } => self.decoded(index, state, now),
+        }
     }
 
-    /// What came of the last call, in order.
+    /// Runs the regular work of each kind of group, and then the upkeep of the storage.
+    pub fn drive(&mut self, peers: &Peers, now: Now) {
+        for kind in machine::KINDS {
+            kind.drive(self, peers, now);
+        }
+        self.drive_upkeep(peers, self.config.retention_check, now);
+    }
+
+    /// Returns the results of the last call, in order.
     pub fn take_news(&mut self) -> Vec<News> {
         std::mem::take(&mut self.news)
     }
@@ -285,39 +275,8 @@ impl Replicas {
         self.groups.get(&group).is_some_and(|replica| replica.active)
     }
 
-    /// The bytes of record batches in each replica, in archive and log together.
-    pub fn sizes(&self) -> BTreeMap<GroupId, u64> {
-        let size = |(id, group): (&GroupId, &Group)| {
-            let stored = group.as_partition().into_iter().flat_map(|it| it.stored(self.archive.files(*id)));
-            (*id, stored.map(|span| span.bytes).sum())
-        };
-        self.groups.iter().map(size).collect()
-    }
-
-    /// The same for one replica, without the records that are deleted and still wait to leave the disk.
-    pub fn retained_bytes(&self, id: GroupId) -> Option<u64> {
-        let partition = self.partition(id)?;
-        Some(partition.stored(self.archive.files(id)).map(|span| span.bytes_from(partition.start_offset())).sum())
-    }
-
-    /// What the readers of partitions have to learn.
-    pub fn take_updates(&mut self) -> impl Iterator<Item = (GroupId, stream::Update)> {
-        for (group, index) in self.cache.evict(self.config.segment_bytes / CACHE_SHARE) {
-            let Some(partition) = self.groups.get_mut(&group).and_then(Group::as_partition_mut) else { continue };
-            partition.evict(index);
-            self.raft.evict(group, index);
-            self.unpublished.insert(group);
-        }
-        std::iter::from_fn(|| self.unpublished.pop_first())
-            .filter_map(|id| Some((id, self.groups.get_mut(&id)?.as_partition_mut()?.take_update())))
-    }
-
-    fn partition(&self, group: GroupId) -> Option<&PartitionReplica> {
-        self.groups.get(&group)?.as_partition()
-    }
-
-    fn partition_mut(&mut self, group: GroupId) -> Option<&mut PartitionReplica> {
-        self.groups.get_mut(&group)?.as_partition_mut()
+    fn entry_form(&self, group: GroupId, index: u64) -> EntryForm {
+        self.machine(group).map_or(EntryForm::Unknown, |machine| machine.entry_form(self, group, index))
     }
 
     fn machine(&self, group: GroupId) -> Option<&'static dyn StateMachine> {

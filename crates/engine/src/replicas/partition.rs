@@ -1,163 +1,86 @@
-//! All that a replica of a partition keeps in memory, beside what every Raft group has.
+//! A partition's entries are its data, so they stay long after they are applied. These modules take and serve its records, and
+//! decide how long they stay. `machine/partition.rs` connects them to the code that all groups share.
+
+pub(super) mod archived;
+mod cache;
+pub(super) mod compacted;
+mod coordinating;
+mod outlines;
+pub(super) mod pacing;
+pub(super) mod produce;
+mod replica;
+mod retention;
+pub(super) mod spans;
+pub(super) mod state_records;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use archive::{ArchiveFile, LostRecords};
-use base::Mono;
-use stream::{ArchivedRange, CommittedBatch, Partition, Update};
+use base::{GroupId, Now};
 
-use super::archived::Archived;
-use super::compacted::Compacted;
-use super::outlines::Outlines;
-use super::spans::{Span, Spans};
-use crate::machines::coordinators::Coordinating;
+use self::cache::CacheBudget;
+use self::pacing::{LogState, Pacing};
+use self::replica::Retry;
+pub(super) use self::replica::{Health, PartitionReplica};
+use self::retention::RetentionClock;
+use super::{Answer, Group, Replicas};
+use crate::limits::CACHE_SHARE;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Health {
-    Sound,
-    /// The cleaner would stumble over the damage. So would the archiver, if it is in the WAL.
-    Repairing {
-        in_wal: bool,
-    },
-    /// The replica is damaged, and waits to be rebuilt from the others under a new id.
-    Retired,
+/// All partitions of a core share this state.
+#[derive(Default)]
+pub(crate) struct Partitions {
+    pub pacing: Pacing,
+    pub(super) cache: CacheBudget,
+    retention: RetentionClock,
+    /// This node runs the coordinators of these partitions.
+    coordinated: BTreeSet<GroupId>,
+    /// These partitions have news for their readers.
+    pub(super) unpublished: BTreeSet<GroupId>,
 }
 
-impl Health {
-    pub fn is_repairing(self) -> bool {
-        matches!(self, Health::Repairing { .. })
-    }
-
-    pub fn is_wal_sound(self) -> bool {
-        matches!(self, Health::Sound | Health::Repairing { in_wal: false })
-    }
-}
-
-pub(crate) struct PartitionReplica {
-    /// The partition as of the last applied entry.
-    pub state: Partition,
-    /// The partition as of the last entry that has left the WAL.
-    pub archived: Option<Box<Archived>>,
-    /// The records in the WAL.
-    pub spans: Spans,
-    pub outlines: Outlines,
-    pub health: Health,
-    /// Replay has met a damaged batch, and continues after its repair.
-    pub is_replay_stalled: bool,
-    /// The records that no replica can read, by their first offset.
-    pub lost: BTreeMap<i64, LostRecords>,
-    /// The entries whose records in the WAL cannot be read at all, so that their offsets are not known.
-    pub lost_in_wal: BTreeSet<u64>,
-    /// On the leader: the time of the last search for idle producers, and the partition's end at that time.
-    pub looked: Option<(Mono, i64)>,
-    /// On the leader of a coordinating partition: the coordinator.
-    pub coordinating: Option<Box<Coordinating>>,
-    /// The changes that readers have not been told yet.
-    update: Update,
-}
-
-impl PartitionReplica {
-    pub fn new(epoch_base: u32, spans: Spans) -> PartitionReplica {
-        PartitionReplica {
-            state: Partition::new(epoch_base),
-            archived: None,
-            spans,
-            outlines: Outlines::default(),
-            health: Health::Sound,
-            is_replay_stalled: false,
-            lost: BTreeMap::new(),
-            lost_in_wal: BTreeSet::new(),
-            looked: None,
-            coordinating: None,
-            update: Update { reset: Some(0), ..Update::default() },
-        }
-    }
-
-    /// The records below this offset are deleted.
-    pub fn start_offset(&self) -> i64 {
-        self.state.log_start_offset()
-    }
-
-    /// The last entry that has left the WAL.
-    pub fn archived_through(&self) -> u64 {
-        self.archived.as_ref().map_or(0, |archived| archived.meta.index)
-    }
-
-    /// The records below this offset have left the WAL.
-    pub fn archived_offset(&self) -> i64 {
-        self.archived.as_ref().map_or(0, |archived| archived.partition.next_offset())
-    }
-
-    pub fn archived_term(&self, index: u64) -> Option<u64> {
-        self.archived.as_ref()?.term(index)
-    }
-
-    pub fn has_deleted_entries_in_wal(&self) -> bool {
-        self.start_offset() > self.archived_offset()
-    }
-
-    /// How far compaction has come.
-    pub fn compacted(&self) -> Compacted {
-        self.archived.as_ref().and_then(|archived| archived.origin.compacted.clone()).unwrap_or_default()
-    }
-
-    pub fn is_compacted(&self, index: u64) -> bool {
-        self.archived.as_ref().is_some_and(|it| it.origin.compacted.is_some() && index <= it.origin.meta.index)
-    }
-
-    /// All stored records, oldest first. An archive file counts only once its entries have left the WAL.
-    pub fn stored<'a>(&'a self, files: &'a [ArchiveFile]) -> impl Iterator<Item = Span> + 'a {
-        let archived = files.iter().filter(|file| file.last <= self.archived_through());
-        archived.map(Span::of).chain(self.spans.iter().copied())
-    }
-
-    /// Continues from the state in a checkpoint.
-    pub fn reset(&mut self, state: Partition) {
-        self.update = Update { reset: Some(state.next_offset()), ..Update::default() };
-        self.state = state;
-    }
-
-    pub fn on_committed(&mut self, batch: CommittedBatch) {
-        self.spans.add(
-            batch.index,
-            Span::of_batch(batch.base_offset, batch.last_offset, batch.max_timestamp, batch.data.len()),
-        );
-        self.update.committed.push(batch);
-    }
-
-    /// Makes readers get the batches up to this index from the disk.
-    pub fn evict(&mut self, index: u64) {
-        self.update.evict_through = self.update.evict_through.max(index);
-    }
-
-    /// Takes note that the entries up to `archived` are deleted or in these files.
-    pub fn on_archived(&mut self, archived: Archived, files: &[ArchiveFile]) {
-        let begins = archived.origin.meta.index + 1;
-        let first = files.iter().find(|file| !file.is_compacted());
-        debug_assert!(first.is_none_or(|first| first.first == begins), "entries {begins} on are missing");
-        let range = |file: &ArchiveFile| ArchivedRange {
-            first: file.first,
-            last: file.last,
-            next_offset: file.next_offset,
-            max_timestamp: file.max_timestamp,
-            bytes: file.stored_bytes(),
-            compacted: file.is_compacted(),
+impl Replicas {
+    /// Returns the acknowledgements that were delayed for the archiver, and are due.
+    pub fn take_delayed(&mut self, now: Now) -> Vec<Answer> {
+        let log = LogState {
+            bytes: self.journal.log_bytes(),
+            segment_bytes: self.config.segment_bytes,
+            groups: self.groups.len(),
+            archiving: self.upkeep.archiver.archiving().is_some(),
         };
-        self.update.archived = Some(files.iter().map(range).collect());
-        self.lost_in_wal.retain(|index| *index > archived.meta.index);
-        self.outlines.forget_through(archived.meta.index);
-        self.spans.forget_below(archived.partition.next_offset());
-        let start = self.start_offset();
-        self.lost.retain(|_, lost| lost.next > start);
-        self.archived = Some(Box::new(archived));
+        self.partitions.pacing.release(&log, now.mono)
     }
 
-    pub fn take_update(&mut self) -> Update {
-        let mut update = std::mem::take(&mut self.update);
-        update.leader_epoch = self.state.leading().and_then(|term| self.state.leader_epoch(term));
-        update.high_watermark = self.state.next_offset();
-        update.log_start_offset = self.state.log_start_offset();
-        update.transactions = self.state.transaction_index();
-        update
+    /// The bytes of record batches in each replica, in archive and log together.
+    pub fn sizes(&self) -> BTreeMap<GroupId, u64> {
+        let size = |(id, group): (&GroupId, &Group)| {
+            let stored = group.as_partition().into_iter().flat_map(|it| it.stored(self.archive.files(*id)));
+            (*id, stored.map(|span| span.bytes).sum())
+        };
+        self.groups.iter().map(size).collect()
+    }
+
+    /// The same for one replica, without the records that are deleted and still wait to leave the disk.
+    pub fn retained_bytes(&self, id: GroupId) -> Option<u64> {
+        let partition = self.partition(id)?;
+        Some(partition.stored(self.archive.files(id)).map(|span| span.bytes_from(partition.start_offset())).sum())
+    }
+
+    /// Returns what the readers of partitions have to learn.
+    pub fn take_updates(&mut self) -> impl Iterator<Item = (GroupId, stream::Update)> {
+        for (group, index) in self.partitions.cache.evict(self.config.segment_bytes / CACHE_SHARE) {
+            let Some(partition) = self.groups.get_mut(&group).and_then(Group::as_partition_mut) else { continue };
+            partition.evict(index);
+            self.raft.evict(group, index);
+            self.partitions.unpublished.insert(group);
+        }
+        std::iter::from_fn(|| self.partitions.unpublished.pop_first())
+            .filter_map(|id| Some((id, self.groups.get_mut(&id)?.as_partition_mut()?.take_update())))
+    }
+
+    pub(super) fn partition(&self, group: GroupId) -> Option<&PartitionReplica> {
+        self.groups.get(&group)?.as_partition()
+    }
+
+    pub(super) fn partition_mut(&mut self, group: GroupId) -> Option<&mut PartitionReplica> {
+        self.groups.get_mut(&group)?.as_partition_mut()
     }
 }

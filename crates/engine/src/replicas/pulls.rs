@@ -13,6 +13,7 @@ use multiraft::{Install, Role};
 use wire::{CheckpointChunk, CheckpointPull, PeerMessage, RaftMessage, SnapshotMeta};
 
 use self::records::Records;
+use super::reads::ReadFor;
 use super::{News, Replicas};
 use crate::node::directory::replica_on;
 
@@ -31,21 +32,21 @@ pub(super) struct Pull {
     data: Vec<u8>,
     /// CRC-32C of `data`: over a whole state at once it would keep the core from everything else for too long.
     crc: u32,
-    /// So often all of it came, and was damaged.
+    /// The checkpoint has arrived with a wrong checksum so many times.
     damaged: u32,
     asked: Mono,
     progressed: Mono,
-    /// Once the state has come, if it stands on compacted records.
+    /// The compacted records are pulled after the state that refers to them.
     records: Option<Records>,
 }
 
-/// What is under way.
+/// A checkpoint passes through these tables in order.
 #[derive(Default)]
 pub(crate) struct Pulls {
     under_way: BTreeMap<GroupId, Pull>,
-    /// Pulled whole and checked; Raft has accepted it and is about to ask for its install.
+    /// Raft has accepted these checkpoints, and is about to ask for their installation.
     pulled: BTreeMap<GroupId, (SnapshotMeta, Bytes)>,
-    /// Being installed: written, and then put into force.
+    /// These are being written to the disk.
     installing: BTreeMap<GroupId, (SnapshotMeta, Bytes)>,
 }
 
@@ -175,14 +176,14 @@ impl Replicas {
         }
     }
 
-    /// All of a checkpoint is here; whether it is going to be installed.
+    /// Offers a complete checkpoint, and returns whether it is going to be installed.
     pub(super) fn offer_to_raft(&mut self, group: GroupId, pull: Pull) -> bool {
         // Raft may refuse the snapshot, or ignore it without a word, because its term is over by now. The leader offers
         // one again.
         let _ = self.raft.step(group, pull.message);
         let accepted = self.raft.accepted_snapshot(group) == Some(pull.meta.index);
         if accepted {
-            self.with_cleaner(|cleaner, cx| cleaner.stop(cx, group));
+            self.with_cleaner(|cleaner, _| cleaner.stop(group));
             self.pulls.pulled.insert(group, (pull.meta, Bytes::from(pull.data)));
         } else {
             mark(Mark::PulledCheckpointRefused);
@@ -238,6 +239,14 @@ impl Replicas {
             Some(machine) => machine.serve_snapshot(self, from, pull, now),
             None => self.serve_part(from, pull.group, pull.index, None),
         }
+    }
+
+    /// Reads a part of the replica's checkpoint for another node.
+    pub(super) fn serve_checkpoint(&mut self, to: NodeId, pull: &CheckpointPull) {
+        let serve = ReadFor::Serve { to, group: pull.group, index: pull.index };
+        // If too many reads are under way, the other node gets no answer and asks again.
+        let Some(token) = self.reads.begin_for_others(serve) else { return };
+        self.journal.probe_checkpoint(token, pull.group, pull.offset, self.config.checkpoint_part_bytes);
     }
 
     pub(super) fn serve_part(&mut self, to: NodeId, group: GroupId, index: u64, part: Option<CheckpointPart>) {

@@ -4,12 +4,12 @@ use std::collections::VecDeque;
 
 use base::simulation::{Mark, mark, mark_if};
 use base::{GroupId, NodeId, Now};
-use journal::{GroupAppend, WriteBatch};
 use multiraft::{Committed, Install, LogRead, Output, Proposal, ProposeError, Proposed, Refused, Role, RoleChange};
 use wire::{Entry, Membership, RaftMessage, RaftMessageKind};
 
-use super::group::{Group, InFlightWriteBatch};
-use super::journal_io::ReadFor;
+use super::group::Group;
+use super::machine::EntryForm;
+use super::reads::ReadFor;
 use super::{News, Replicas, RoleNews};
 use crate::limits::EARLY_VOTES_MAX;
 
@@ -57,12 +57,12 @@ impl Replicas {
             return false;
         }
         let bytes: usize = message.entries.iter().map(|entry| entry.data.len()).sum();
-        let room = self.journal.room().saturating_sub(self.taken + bytes as u64);
+        let room = self.journal.room().saturating_sub(self.write_batches.admitted_bytes + bytes as u64);
         if group != GroupId::META && room < self.config.segment_bytes / 2 {
             mark(Mark::RecordsIgnoredDiskFull);
             return true;
         }
-        self.taken += bytes as u64;
+        self.write_batches.admitted_bytes += bytes as u64;
         false
     }
 
@@ -104,7 +104,7 @@ impl Replicas {
         if !self.raft.is_dirty() {
             return false;
         }
-        let out = self.raft.flush(self.next_write_batch);
+        let out = self.raft.flush(self.write_batches.next());
         if out == Output::default() {
             return false;
         }
@@ -140,7 +140,7 @@ impl Replicas {
             Step::AppliedThrough(group, index) => self.raft.applied(group, index),
             Step::Install(install) => self.install(install),
             // Compaction has changed these entries since Raft asked for them, so Raft must not get them.
-            Step::ReadLog(read) if self.partition(read.group).is_some_and(|it| it.is_compacted(read.low)) => {
+            Step::ReadLog(read) if self.entry_form(read.group, read.low) == EntryForm::Compacted => {
                 self.raft.entries_fetched(read.group, read.token, None);
             }
             Step::ReadLog(read) => {
@@ -162,25 +162,6 @@ impl Replicas {
         self.steps.push_front(next);
     }
 
-    /// Passes the entries and hard states of all groups to the journal, as one write batch.
-    fn append(&mut self, write_batch: u64, appends: Vec<GroupAppend>, now: Now) {
-        self.taken = 0;
-        if appends.is_empty() {
-            return;
-        }
-        assert_eq!(write_batch, self.next_write_batch, "write batches are numbered without gaps");
-        self.next_write_batch += 1;
-        self.stats.write_batch_began(write_batch, now.mono);
-        for append in &appends {
-            if let (Some(last), Some(group)) = (append.entries.last(), self.groups.get_mut(&append.group)) {
-                group.write_batches.push_back(InFlightWriteBatch { number: write_batch, last_index: last.index });
-                self.appending.insert(append.group);
-                self.pacing.appended(&append.entries);
-            }
-        }
-        self.journal.append(WriteBatch { number: write_batch, groups: appends });
-    }
-
     fn role_changed(&mut self, change: RoleChange) {
         let follows = |entry: &&Group| change.role != Role::Leader || change.term != entry.term;
         if let Some(entry) = self.groups.get(&change.group).filter(follows) {
@@ -197,7 +178,6 @@ impl Replicas {
         group.role = change.role;
         group.term = change.term;
         let replica = group.replica;
-        self.unpublished.insert(change.group);
         let stepped_down = led && change.role != Role::Leader;
         self.tell(News::Role(RoleNews { change, replica, stepped_down }));
     }
@@ -213,6 +193,5 @@ impl Replicas {
         entry.active = true;
         entry.led_since = Some(now.mono);
         entry.machine.kind().lead(self, group, term, now);
-        self.unpublished.insert(group);
     }
 }

@@ -7,8 +7,9 @@ use journal::ReadError;
 use metadata::NodeLifecycle;
 use wire::{Entry, EntryCopy, EntryPull, PeerMessage};
 
-use super::journal_io::ReadFor;
+use super::machine::EntryForm;
 use super::partition::Health;
+use super::reads::ReadFor;
 use super::upkeep::{Repair, RepairEffect, RepairInput};
 use super::{DamagedBatch, News, Replicas};
 
@@ -23,16 +24,17 @@ impl Replicas {
 
     /// Has the archiver move the repaired entries out of the WAL. It may only index the damaged bytes, so they are then mended.
     fn store_substitutes(&mut self, id: GroupId) {
-        let (upkeep, cx) = self.split();
-        let (Some(repair), Some((group, partition))) = (upkeep.repairs.get_mut(&id), cx.partition(id)) else { return };
+        let is_movable = self.split().1.archivable(id).is_some() && self.upkeep.archiver.archiving() != Some(id);
+        let upkeep = &mut self.upkeep;
+        let Some(group) = self.groups.get(&id) else { return };
+        let (Some(repair), Some(partition)) = (upkeep.repairs.get_mut(&id), group.as_partition()) else { return };
         while let Some(entry) = repair.take_substitute_before(partition.archived_through() + 1) {
             if partition.archived_term(entry.index) == Some(entry.term) {
                 upkeep.mendings += 1;
                 repair.keep_until_mended(upkeep.mendings, entry.clone());
-                cx.archive.mend_entry(upkeep.mendings, id, entry);
+                self.archive.mend_entry(upkeep.mendings, id, entry);
             }
         }
-        let is_movable = cx.archivable(id).is_some() && upkeep.archiver.archiving() != Some(id);
         if is_movable
             && repair
                 .first_substitute()
@@ -148,11 +150,11 @@ impl Replicas {
     /// A node that cannot tell yet does not answer, and is asked again.
     pub fn on_entry_pull(&mut self, to: NodeId, pull: EntryPull) {
         let EntryPull { group, index, .. } = pull;
-        let Some(partition) = self.partition(group) else { return };
-        let is_loaded =
-            partition.archived.is_some() || self.journal.first_index(group).is_some_and(|first| first <= index);
-        if is_loaded && let Some(token) = self.reads.begin_for_others(ReadFor::ServeEntry { to, pull }) {
-            if pull.term.is_some() && self.partition(group).is_some_and(|it| it.is_compacted(index)) {
+        let form = self.entry_form(group, index);
+        if form != EntryForm::Unknown
+            && let Some(token) = self.reads.begin_for_others(ReadFor::ServeEntry { to, pull })
+        {
+            if pull.term.is_some() && form == EntryForm::Compacted {
                 return self.log_was_read(token, Err(ReadError::Compacted(index)), false);
             }
             self.read_entries(token, group, (index, index), None, 0);

@@ -6,27 +6,34 @@ use std::collections::VecDeque;
 use base::limits::LOG_READ_BYTES_MAX;
 use base::simulation::{Mark, Plant, mark, planted};
 use base::{GroupId, Now};
-use metadata::Metadata;
+use journal::CheckpointPart;
 use multiraft::GroupInit;
 use wire::{Entry, EntryKind, MembershipChange};
 
 use super::Replicas;
 use super::group::GroupStage;
-use super::journal_io::ReadFor;
 use super::raft_io::Step;
-use crate::work::UnreadableState;
+use super::reads::ReadFor;
 
 impl Replicas {
-    /// The checkpoint of `__meta` is loaded: its size and state.
-    pub(super) fn checkpoint_loaded(&mut self, bytes: u64, state: Result<Box<Metadata>, UnreadableState>, now: Now) {
-        match state {
-            Ok(metadata) => {
-                self.budget.replaced(bytes);
-                if self.replace_metadata(*metadata) {
-                    self.replay_next(GroupId::META, now);
-                }
-            }
-            Err(error) => self.fatal(format!("the checkpoint of __meta cannot be read: {error}")),
+    pub(super) fn load_checkpoint(&mut self, group: GroupId, total: u64) {
+        // A growing buffer would copy its contents again and again.
+        self.load_next(group, Vec::with_capacity(usize::try_from(total).unwrap_or_default()));
+    }
+
+    fn load_next(&mut self, group: GroupId, loaded: Vec<u8>) {
+        let offset = loaded.len() as u64;
+        let token = self.reads.begin(ReadFor::Load { group, loaded });
+        self.journal.read_checkpoint(token, group, offset, self.config.checkpoint_part_bytes);
+    }
+
+    pub(super) fn load_part(&mut self, group: GroupId, mut loaded: Vec<u8>, part: &CheckpointPart, now: Now) {
+        loaded.extend_from_slice(&part.data);
+        if (loaded.len() as u64) < part.total && !part.data.is_empty() {
+            return self.load_next(group, loaded);
+        }
+        if let Some(machine) = self.machine(group) {
+            machine.load(self, group, loaded.into(), now);
         }
     }
 
@@ -96,7 +103,6 @@ impl Replicas {
         });
         let machine = entry.machine.kind();
         self.answer_early_vote(group, now);
-        self.unpublished.insert(group);
         machine.on_replayed(self, group);
     }
 }

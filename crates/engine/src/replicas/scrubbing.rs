@@ -1,4 +1,4 @@
-//! Reads the pieces that the scrubber chooses, and tells it how each read has ended.
+//! The scrubber only chooses what to read. This module reads those pieces past the page cache, and reports each outcome.
 
 use base::{ClusterVersion, GroupId, Millis, Mono};
 use journal::{CheckpointPart, ReadError, Verified};
@@ -6,7 +6,7 @@ use stream::BatchHeader;
 use wire::{Entry, EntryKind};
 
 use super::Replicas;
-use super::journal_io::ReadFor;
+use super::reads::ReadFor;
 use super::upkeep::{Piece, Scrubbed, ScrubberEffect, ScrubberInput};
 use crate::limits::SCRUB_PIECE_BYTES;
 

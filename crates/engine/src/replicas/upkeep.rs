@@ -9,8 +9,8 @@
 //! | [`rewriter`] | A damaged checkpoint would stop the next start. |
 //! | [`repair`] | A damaged entry must not cost its replica. [`super::repairs`] carries out its effects. |
 //!
-//! Each part owns its state. It reads the replicas and queues disk work through a [`Context`]. What it needs to know of another
-//! part is in its input, and what it wants from another part or a replica is among the effects that it returns.
+//! Each part owns its state, and changes nothing else. It reads the replicas through a [`Context`], and learns about other parts
+//! from its input. It returns effects for all that it wants from the storage, a replica or another part.
 
 mod archiver;
 mod cleaner;
@@ -20,6 +20,7 @@ mod repair;
 mod rewriter;
 mod scrubber;
 mod state_rebuild;
+mod storage_op;
 mod sweep;
 #[cfg(test)]
 mod tests;
@@ -28,6 +29,7 @@ use std::collections::BTreeMap;
 
 use archive::Flaw;
 use base::simulation::{Plant, planted};
+use base::version::{SEGMENT_FORMAT, SEGMENT_FORMAT_ARCHIVED};
 use base::{ClusterVersion, GroupId, Millis, Mono, Now};
 use journal::ReadError;
 use multiraft::ReplicaProgress;
@@ -42,9 +44,11 @@ use self::rewriter::{LogRange, Rewriter, RewriterEffect};
 use self::scrubber::Scrubber;
 pub(super) use self::scrubber::{Piece, Scrubbed, ScrubberEffect, ScrubberInput};
 pub(super) use self::state_rebuild::{Rebuilt, StateRebuild};
+use self::storage_op::StorageOp;
 use self::sweep::{Sweep, SweepEffect, SweepInput};
-use super::archived::Archived;
-use super::state_records::DamagedState;
+use super::partition::archived::Archived;
+use super::partition::state_records::DamagedState;
+use super::reads::ReadFor;
 use super::{Group, News, Replicas};
 use crate::Effect;
 use crate::limits::ERASURE_DELAY_CHECKS;
@@ -57,7 +61,7 @@ pub(super) struct Upkeep {
     pub sweep: Sweep,
     pub scrubber: Scrubber,
     pub rewriter: Rewriter,
-    /// Only for replicas that have had damage.
+    /// A replica gets its entry here with its first damage.
     pub repairs: BTreeMap<GroupId, Repair>,
     /// The token of the last mending.
     pub mendings: u64,
@@ -65,12 +69,12 @@ pub(super) struct Upkeep {
 
 impl Replicas {
     pub(super) fn split(&mut self) -> (&mut Upkeep, Context<'_>) {
-        let Replicas { upkeep, journal, archive, reads, config, metadata, groups, pulls, .. } = self;
-        (upkeep, Context { journal, archive, reads, config, metadata, groups, pulls })
+        let Replicas { upkeep, journal, archive, config, metadata, groups, pulls, .. } = self;
+        (upkeep, Context { journal, archive, config, metadata, groups, pulls })
     }
 
     /// Lets each part take its next step. Their delays are multiples of `check`, the interval of retention.
-    pub fn drive_upkeep(&mut self, peers: &Peers, check: Millis, now: Now) {
+    pub(super) fn drive_upkeep(&mut self, peers: &Peers, check: Millis, now: Now) {
         self.drive_repairs(now);
         self.drive_rewriter(now.mono);
         self.drive_cleaner(peers, check, now);
@@ -81,8 +85,20 @@ impl Replicas {
         }
         self.drive_sweep(check, now.mono);
         self.drive_scrubber(check, now.mono);
+        self.upgrade_wal();
         let compacting = self.upkeep.cleaner.compacting();
         self.with_archiver(|archiver, cx| archiver.drive(cx, compacting, now.mono));
+    }
+
+    /// Moves the WAL to the newest format that the cluster allows.
+    fn upgrade_wal(&mut self) {
+        let format =
+            if self.metadata.cluster_version >= ClusterVersion::V4 { SEGMENT_FORMAT } else { SEGMENT_FORMAT_ARCHIVED };
+        self.journal.use_format(format);
+        let (upkeep, cx) = self.split();
+        if cx.journal.format() < format && upkeep.archiver.is_urgent(&cx) {
+            self.journal.close_outdated_segment();
+        }
     }
 
     fn drive_rewriter(&mut self, now: Mono) {
@@ -91,12 +107,17 @@ impl Replicas {
         };
         for effect in self.upkeep.rewriter.drive(now, log_of) {
             match effect {
-                RewriterEffect::AppendEntry(group) => self.tell(News::EntryWanted(group)),
+                RewriterEffect::AppendEntry(group) => self.want_entry(group),
                 RewriterEffect::TakeCheckpoint(group) => {
                     self.groups[&group].machine.kind().request_checkpoint(self, group)
                 }
             }
         }
+    }
+
+    fn want_entry(&mut self, group: GroupId) {
+        let request = self.groups[&group].machine.kind().no_op(group);
+        self.tell(News::EntryWanted(group, Box::new(request)));
     }
 
     fn drive_cleaner(&mut self, peers: &Peers, check: Millis, now: Now) {
@@ -143,16 +164,20 @@ impl Replicas {
         }
     }
 
-    pub(super) fn with_archiver(&mut self, call: impl FnOnce(&mut Archiver, &mut Context<'_>) -> Vec<ArchiverEffect>) {
-        let (upkeep, mut cx) = self.split();
-        for effect in call(&mut upkeep.archiver, &mut cx) {
+    pub(super) fn with_archiver(&mut self, call: impl FnOnce(&mut Archiver, &Context<'_>) -> Vec<ArchiverEffect>) {
+        let (upkeep, cx) = self.split();
+        for effect in call(&mut upkeep.archiver, &cx) {
             match effect {
+                ArchiverEffect::Storage(group, op) => {
+                    op.carry_out(group, &mut self.journal, &mut self.archive, &mut self.reads)
+                }
+                ArchiverEffect::AbandonFile => self.archive.abandon(),
                 ArchiverEffect::Begun(group) => {
                     if let Some(partition) = self.partition_mut(group) {
                         partition.spans.close();
                     }
                 }
-                ArchiverEffect::Progress { batch_bytes } => self.pacing.archived(batch_bytes),
+                ArchiverEffect::Progress { batch_bytes } => self.partitions.pacing.archived(batch_bytes),
                 ArchiverEffect::RunAgain => self.stirred = true,
                 ArchiverEffect::Finished(group, archived) => self.shorten_log(group, *archived),
                 ArchiverEffect::Warn(warning) => self.warn(warning),
@@ -161,13 +186,16 @@ impl Replicas {
         }
     }
 
-    pub(super) fn with_cleaner(&mut self, call: impl FnOnce(&mut Cleaner, &mut Context<'_>) -> Vec<CleanerEffect>) {
-        let (upkeep, mut cx) = self.split();
-        for effect in call(&mut upkeep.cleaner, &mut cx) {
+    pub(super) fn with_cleaner(&mut self, call: impl FnOnce(&mut Cleaner, &Context<'_>) -> Vec<CleanerEffect>) {
+        let (upkeep, cx) = self.split();
+        for effect in call(&mut upkeep.cleaner, &cx) {
             match effect {
+                CleanerEffect::Storage(group, op) => {
+                    op.carry_out(group, &mut self.journal, &mut self.archive, &mut self.reads)
+                }
                 CleanerEffect::Archive(group) => self.upkeep.archiver.request(group),
                 CleanerEffect::Work(work) => self.tell(News::Effect(Effect::Work(work))),
-                CleanerEffect::AppendEntry(group) => self.tell(News::EntryWanted(group)),
+                CleanerEffect::AppendEntry(group) => self.want_entry(group),
                 CleanerEffect::Finished { group, archived, expired_below } => {
                     if let Some(partition) = self.partition_mut(group).filter(|_| !planted(Plant::AbortsOutliveMarkers))
                     {
@@ -194,13 +222,13 @@ impl Replicas {
     pub(super) fn set_archived(&mut self, group: GroupId, archived: Archived) {
         let Some(partition) = self.groups.get_mut(&group).and_then(Group::as_partition_mut) else { return };
         partition.on_archived(archived, self.archive.files(group));
-        self.unpublished.insert(group);
+        self.partitions.unpublished.insert(group);
     }
 
     /// Ends all work on a replica that is being removed.
     pub(super) fn stop_upkeep(&mut self, group: GroupId) {
-        self.upkeep.archiver.stop(&mut self.archive, group);
-        self.with_cleaner(|cleaner, cx| cleaner.forget(cx, group));
+        self.with_archiver(|archiver, _| archiver.stop(group));
+        self.with_cleaner(|cleaner, _| cleaner.forget(group));
         self.upkeep.repairs.remove(&group);
         if self.partition(group).is_some_and(|it| !it.lost_in_wal.is_empty()) {
             self.upkeep.sweep.request_at_once();
@@ -238,7 +266,7 @@ impl Replicas {
                 self.on_state_damaged(DamagedState { token, group, first, reason });
             }
             archive::Output::Removed(group) => self.removed(group),
-            archive::Output::Unreadable { token, reason, .. } if self.upkeep.archiver.awaits(token).is_some() => {
+            archive::Output::Unreadable { token, reason, .. } if self.is_awaited_by_archiver(token) => {
                 self.on_state_read(token, Err(reason));
             }
             archive::Output::Unreadable { token, group, reason, lost, flaw } => {
@@ -253,12 +281,17 @@ impl Replicas {
         true
     }
 
-    pub(super) fn on_read_for_archiver(&mut self, token: u64, entries: Vec<Entry>, verified: bool) {
-        let Some(group) = self.upkeep.archiver.awaits(token) else { return };
+    pub(super) fn is_awaited_by_archiver(&self, token: u64) -> bool {
+        let Some(ReadFor::Archiver { job, .. }) = self.reads.reader(token) else { return false };
+        self.upkeep.archiver.partition_of(*job).is_some()
+    }
+
+    pub(super) fn on_read_for_archiver(&mut self, job: u64, entries: Vec<Entry>, verified: bool) {
+        let Some(group) = self.upkeep.archiver.partition_of(job) else { return };
         if verified || self.may_archive(group, &entries) {
             self.with_archiver(|archiver, cx| archiver.on_entries_read(cx, entries));
         } else {
-            self.upkeep.archiver.stop(&mut self.archive, group);
+            self.with_archiver(|archiver, _| archiver.stop(group));
         }
     }
 }

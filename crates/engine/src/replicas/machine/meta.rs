@@ -4,21 +4,28 @@ use archive::Flaw;
 use base::simulation::{Mark, Plant, mark_if, planted};
 use base::{GroupId, Mono, NodeId, Now};
 use bytes::Bytes;
-use metadata::{CommandEnvelope, Metadata};
+use metadata::{Command, CommandEnvelope, Metadata};
 use wire::{CheckpointPull, Entry, EntryKind, SnapshotMeta, WireError};
 
 use super::StateMachine;
-use crate::Effect;
 use crate::errors::EntryError;
+use crate::node::directory::Peers;
 use crate::replicas::damage::Verdict;
-use crate::replicas::journal_io::ReadFor;
-use crate::replicas::pulls::Pull;
 use crate::replicas::upkeep::Damage;
 use crate::replicas::{AppliedCommand, News, Replicas};
+use crate::{Effect, Request};
 
 pub(super) struct MetaMachine;
 
 impl StateMachine for MetaMachine {
+    fn drive(&self, replicas: &mut Replicas, peers: &Peers, now: Now) {
+        replicas.drive_checkpoints(peers, now.mono);
+    }
+
+    fn no_op(&self, _: GroupId) -> Request {
+        Request::Command(Command::TrimOutbox { through: 0 })
+    }
+
     fn apply(
         &self,
         replicas: &mut Replicas,
@@ -48,7 +55,7 @@ impl StateMachine for MetaMachine {
         mark_if(Mark::OutboxInherited, || !replicas.metadata.outbox.is_empty());
     }
 
-    fn on_born(&self, replicas: &mut Replicas, state: &Bytes) {
+    fn on_born(&self, replicas: &mut Replicas, _: GroupId, state: &Bytes) {
         if !state.is_empty() {
             match Metadata::decode(state) {
                 Ok(metadata) => {
@@ -89,15 +96,8 @@ impl StateMachine for MetaMachine {
     }
 
     fn serve_snapshot(&self, replicas: &mut Replicas, to: NodeId, pull: &CheckpointPull, now: Mono) {
-        let serve = ReadFor::Serve { to, group: pull.group, index: pull.index };
-        // If too many reads are under way, the other node gets no answer and asks again.
-        let Some(token) = replicas.reads.begin_for_others(serve) else { return };
         replicas.checkpoints.served(now);
-        replicas.journal.probe_checkpoint(token, pull.group, pull.offset, replicas.config.checkpoint_part_bytes);
-    }
-
-    fn on_snapshot_pulled(&self, replicas: &mut Replicas, group: GroupId, pull: Pull, _: Mono) {
-        replicas.offer_to_raft(group, pull);
+        replicas.serve_checkpoint(to, pull);
     }
 
     fn begin_install(&self, replicas: &mut Replicas, _: GroupId, snapshot: &Bytes) -> Result<Bytes, WireError> {

@@ -7,17 +7,37 @@ use bytes::Bytes;
 use journal::CheckpointPart;
 use wire::{CheckpointPull, Entry, EntryKind, SnapshotMeta, WireError};
 
-use super::StateMachine;
-use crate::replicas::archived::{Archived, Origin, checkpoint_from, compacted_in};
+use super::{EntryForm, StateMachine};
+use crate::Request;
+use crate::node::directory::Peers;
 use crate::replicas::damage::Verdict;
 use crate::replicas::partition::Health;
+use crate::replicas::partition::archived::{Archived, Origin, checkpoint_from, compacted_in};
 use crate::replicas::pulls::Pull;
 use crate::replicas::upkeep::Damage;
+use crate::replicas::waiters::replica_removed;
 use crate::replicas::{AppliedCommand, Group, GroupStage, Replicas};
 
 pub(super) struct PartitionMachine;
 
 impl StateMachine for PartitionMachine {
+    fn drive(&self, replicas: &mut Replicas, _: &Peers, now: Now) {
+        replicas.drive_coordinators(now);
+        replicas.drive_retention(replicas.config.retention_check, now);
+    }
+
+    fn no_op(&self, group: GroupId) -> Request {
+        Request::DeleteRecords { group, offset: 0 }
+    }
+
+    fn on_appended(&self, replicas: &mut Replicas, entries: &[Entry]) {
+        replicas.partitions.pacing.appended(entries);
+    }
+
+    fn on_entries_durable(&self, replicas: &mut Replicas, group: GroupId, index: u64) {
+        replicas.settle_unsynced(group, index);
+    }
+
     fn apply(
         &self,
         replicas: &mut Replicas,
@@ -35,12 +55,29 @@ impl StateMachine for PartitionMachine {
             Ok(None) => {}
             Err(error) => return Err(format!("group {group}: {error}")),
         }
-        replicas.cache.add(group, entry.index, entry.data.len());
+        replicas.partitions.cache.add(group, entry.index, entry.data.len());
         if replicas.metadata.cluster_version >= ClusterVersion::V4 {
             partition.outlines.push(entry, replicas.config.density.outlined_bytes);
         }
-        replicas.unpublished.insert(group);
+        replicas.partitions.unpublished.insert(group);
         Ok(None)
+    }
+
+    fn on_applied(&self, replicas: &mut Replicas, group: GroupId, index: u64, now: Now) {
+        replicas.settle_repeats(group);
+        replicas.coordinator_applied(group, index, now);
+    }
+
+    fn entry_form(&self, replicas: &Replicas, group: GroupId, index: u64) -> EntryForm {
+        let partition = replicas.partition(group).expect("it is a partition");
+        let is_in_wal = replicas.journal.first_index(group).is_some_and(|first| first <= index);
+        if partition.is_compacted(index) {
+            EntryForm::Compacted
+        } else if is_in_wal || partition.archived.is_some() {
+            EntryForm::Original
+        } else {
+            EntryForm::Unknown
+        }
     }
 
     fn lead(&self, replicas: &mut Replicas, group: GroupId, term: u64, now: Now) {
@@ -49,6 +86,7 @@ impl StateMachine for PartitionMachine {
             partition.state.lead(term);
         }
         replicas.begin_coordinating(group, term, now);
+        replicas.partitions.unpublished.insert(group);
     }
 
     fn step_down(&self, replicas: &mut Replicas, group: GroupId) {
@@ -56,6 +94,19 @@ impl StateMachine for PartitionMachine {
         if let Some(partition) = replicas.partition_mut(group) {
             partition.state.step_down();
         }
+        replicas.partitions.unpublished.insert(group);
+    }
+
+    fn on_born(&self, replicas: &mut Replicas, group: GroupId, _: &Bytes) {
+        replicas.partitions.unpublished.insert(group);
+    }
+
+    fn on_removed(&self, replicas: &mut Replicas, group: GroupId) {
+        replicas.stop_coordinating(group);
+        for origin in replicas.take_unsynced(group) {
+            replicas.answer(origin, Err(replica_removed()));
+        }
+        replicas.partitions.unpublished.remove(&group);
     }
 
     fn load(&self, replicas: &mut Replicas, group: GroupId, checkpoint: Bytes, now: Now) {
@@ -76,6 +127,7 @@ impl StateMachine for PartitionMachine {
     }
 
     fn on_replayed(&self, replicas: &mut Replicas, group: GroupId) {
+        replicas.partitions.unpublished.insert(group);
         // The previous process may have stopped before it freed the space of deleted records.
         replicas.upkeep.archiver.on_records_deleted(group);
     }
@@ -89,7 +141,7 @@ impl StateMachine for PartitionMachine {
     }
 
     fn on_checkpoint_durable(&self, replicas: &mut Replicas, group: GroupId, index: u64) {
-        replicas.with_archiver(|archiver, cx| archiver.on_checkpoint_durable(cx, group, index));
+        replicas.with_archiver(|archiver, _| archiver.on_checkpoint_durable(group, index));
     }
 
     fn serve_snapshot(&self, replicas: &mut Replicas, to: NodeId, pull: &CheckpointPull, _: Mono) {
@@ -121,7 +173,7 @@ impl StateMachine for PartitionMachine {
             // Any draft belongs to an older snapshot, which this one has overtaken.
             replicas.archive.abandon_draft(group);
         }
-        replicas.upkeep.archiver.stop(&mut replicas.archive, group);
+        replicas.with_archiver(|archiver, _| archiver.stop(group));
         checkpoint_from(snapshot, replicas.archive.draft(group))
     }
 

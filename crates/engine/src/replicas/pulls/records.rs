@@ -6,9 +6,9 @@ use base::{GroupId, Mono, NodeId};
 use wire::{Entry, PeerMessage, RecordsPart, RecordsPull};
 
 use super::Pull;
-use crate::replicas::archived::with_compacted;
-use crate::replicas::compacted::Compacted;
-use crate::replicas::journal_io::ReadFor;
+use crate::replicas::partition::archived::with_compacted;
+use crate::replicas::partition::compacted::Compacted;
+use crate::replicas::reads::ReadFor;
 use crate::replicas::{News, Replicas};
 
 /// How far they have come.
@@ -35,9 +35,9 @@ impl Replicas {
         if self.disk_full || self.pulls.is_replacing(group) {
             return;
         }
-        self.with_cleaner(|cleaner, cx| cleaner.stop(cx, group));
-        let (_, cx) = self.split();
-        cx.archive.begin_draft(group, replica, compacted.first_offset, cx.cuts(group));
+        self.with_cleaner(|cleaner, _| cleaner.stop(group));
+        let cuts = self.split().1.cuts(group);
+        self.archive.begin_draft(group, replica, compacted.first_offset, cuts);
         let next = RecordsPull { group, index: pull.meta.index, round: compacted.round, from: 0 };
         pull.records = Some(Records { compacted, next, writing: false, complete: false });
         self.pulls.under_way.insert(group, pull);

@@ -11,16 +11,15 @@ mod job;
 
 use std::collections::BTreeSet;
 
-use archive::Archive;
 use base::simulation::{Mark, mark, mark_if};
-use base::version::{SEGMENT_FORMAT, SEGMENT_FORMAT_ARCHIVED};
-use base::{ClusterVersion, GroupId, Millis, Mono};
+use base::version::SEGMENT_FORMAT_ARCHIVED;
+use base::{GroupId, Millis, Mono};
 use bytes::Bytes;
 use wire::Entry;
 
 use self::job::{Goal, Job, Step, Stop, Written, is_deleted};
-use super::Context;
-use crate::replicas::archived::Archived;
+use super::{Context, StorageOp};
+use crate::replicas::partition::archived::Archived;
 
 /// The pause after the disk was full.
 const RETRY: Millis = Millis(10_000);
@@ -28,8 +27,10 @@ const HALVINGS_MAX: u32 = 4;
 /// So many bytes of deleted records are worth a job of their own. Fewer wait for the next job or sweep.
 const DELETED_BYTES_MIN: u64 = 1 << 20;
 
-#[derive(Debug)]
 pub(crate) enum ArchiverEffect {
+    Storage(GroupId, StorageOp),
+    /// The archive has to give up the file that it is writing.
+    AbandonFile,
     /// The entries that a partition has applied so far are about to leave the WAL.
     Begun(GroupId),
     /// Producers that wait for the archiver may write so much more.
@@ -48,6 +49,7 @@ pub(crate) enum ArchiverEffect {
 #[derive(Default)]
 pub(crate) struct Archiver {
     running: Option<(Job, Step)>,
+    jobs_begun: u64,
     paused_until: Mono,
     /// Each full disk halves the size of the next archive file, because small steps free space too.
     halvings: u32,
@@ -66,14 +68,19 @@ impl Archiver {
         self.running.as_ref().map(|(job, _)| job.group)
     }
 
-    /// The same, if the job waits for this read.
-    pub fn awaits(&self, token: u64) -> Option<GroupId> {
-        self.running.as_ref().filter(|(_, step)| step.read() == Some(token)).map(|(job, _)| job.group)
+    /// The partition of the job with this number, unless that job has ended.
+    pub fn partition_of(&self, number: u64) -> Option<GroupId> {
+        self.running.as_ref().filter(|(job, _)| job.number == number).map(|(job, _)| job.group)
     }
 
     /// Whether deleted entries are still on their way out of the WAL.
     pub fn is_dropping(&self) -> bool {
         !self.to_drop.is_empty() || self.running.as_ref().is_some_and(|(job, _)| job.goal == Goal::FreeSpace)
+    }
+
+    /// Whether a job has to begin as soon as the WAL's format allows it.
+    pub fn is_urgent(&self, cx: &Context<'_>) -> bool {
+        is_wal_long(cx) || !self.requested.is_empty() || !self.to_drop.is_empty()
     }
 
     pub fn is_paused(&self, now: Mono) -> bool {
@@ -94,7 +101,7 @@ impl Archiver {
     }
 
     /// Starts a job if one is due. The files of the partition that is `compacting` must stay.
-    pub fn drive(&mut self, cx: &mut Context<'_>, compacting: Option<GroupId>, now: Mono) -> Vec<ArchiverEffect> {
+    pub fn drive(&mut self, cx: &Context<'_>, compacting: Option<GroupId>, now: Mono) -> Vec<ArchiverEffect> {
         if let Some((_, Step::Linking)) = self.running {
             let mut effects = vec![ArchiverEffect::RunAgain];
             if !cx.journal.is_linking() {
@@ -102,9 +109,8 @@ impl Archiver {
             }
             return effects;
         }
-        let is_long = cx.journal.is_long() || cx.journal.is_renewing();
-        let is_urgent = is_long || !self.requested.is_empty() || !self.to_drop.is_empty();
-        if !upgrade_wal(cx, is_urgent) || self.is_paused(now) || self.running.is_some() {
+        // Until a segment of that format is open, an older release could be started again, and would overlook the archive.
+        if cx.journal.format() < SEGMENT_FORMAT_ARCHIVED || self.is_paused(now) || self.running.is_some() {
             return Vec::new();
         }
         if let Some(group) = self.next_with_deletions(cx, compacting).or_else(|| self.next_to_drop(cx, compacting)) {
@@ -114,10 +120,10 @@ impl Archiver {
             let goal = if cx.archive.has_replaced(group) { Goal::FreeSpace } else { Goal::ShortenWal };
             return self.start(cx, group, goal, compacting);
         }
-        let Some(group) = cx.journal.large_log().filter(|_| is_long) else { return Vec::new() };
-        let effects = self.start(cx, group, Goal::ShortenWal, compacting);
+        let Some(group) = cx.journal.large_log().filter(|_| is_wal_long(cx)) else { return Vec::new() };
+        let mut effects = self.start(cx, group, Goal::ShortenWal, compacting);
         if self.running.is_none() {
-            cx.journal.move_log();
+            effects.push(ArchiverEffect::Storage(group, StorageOp::MoveLog));
         }
         effects
     }
@@ -153,16 +159,18 @@ impl Archiver {
 
     fn start(
         &mut self,
-        cx: &mut Context<'_>,
+        cx: &Context<'_>,
         group: GroupId,
         goal: Goal,
         compacting: Option<GroupId>,
     ) -> Vec<ArchiverEffect> {
         assert!(self.running.is_none(), "one job runs at a time");
         self.requested.remove(&group);
-        let Some(mut job) = Job::plan(cx, group, goal, compacting != Some(group), self.halvings) else {
+        let Some(mut job) = Job::plan(cx, self.jobs_begun, group, goal, compacting != Some(group), self.halvings)
+        else {
             return Vec::new();
         };
+        self.jobs_begun += 1;
         mark(Mark::ArchivingBegun);
         let step = job.begin(cx);
         self.settle(job, step)
@@ -189,35 +197,32 @@ impl Archiver {
 
     pub fn on_base_state_read(
         &mut self,
-        cx: &mut Context<'_>,
-        token: u64,
+        cx: &Context<'_>,
+        number: u64,
         state: Result<Bytes, String>,
     ) -> Vec<ArchiverEffect> {
-        if self.awaits(token).is_none() {
+        if self.partition_of(number).is_none() {
             return Vec::new();
         }
         self.advance(|job, step| {
-            assert_eq!(step, Step::ReadingBaseState { read: token });
+            assert_eq!(step, Step::ReadingBaseState);
             job.on_base_state_read(cx, state)
         })
     }
 
-    /// Takes the entries of the read that the job [awaits](Self::awaits).
-    pub fn on_entries_read(&mut self, cx: &mut Context<'_>, entries: Vec<Entry>) -> Vec<ArchiverEffect> {
+    /// Takes the entries that the running job has asked for.
+    pub fn on_entries_read(&mut self, cx: &Context<'_>, entries: Vec<Entry>) -> Vec<ArchiverEffect> {
         self.advance(|job, step| job.on_entries_read(cx, step, entries))
     }
 
-    pub fn on_piece_written(&mut self, cx: &mut Context<'_>) -> Vec<ArchiverEffect> {
+    pub fn on_piece_written(&mut self, cx: &Context<'_>) -> Vec<ArchiverEffect> {
         match self.writing() {
             Some(written) => self.advance(|job, _| job.next_piece(cx, written)),
-            None => {
-                cx.archive.abandon();
-                Vec::new()
-            }
+            None => vec![ArchiverEffect::AbandonFile],
         }
     }
 
-    pub fn on_file_durable(&mut self, cx: &mut Context<'_>) -> Vec<ArchiverEffect> {
+    pub fn on_file_durable(&mut self, cx: &Context<'_>) -> Vec<ArchiverEffect> {
         let Some(written) = self.writing() else { return Vec::new() };
         self.advance(|job, _| Ok(job.checkpoint(cx, Some(written))))
     }
@@ -237,13 +242,13 @@ impl Archiver {
         if let Some((_, Step::Writing(written))) = self.running { Some(written) } else { None }
     }
 
-    pub fn on_checkpoint_durable(&mut self, cx: &mut Context<'_>, group: GroupId, durable: u64) -> Vec<ArchiverEffect> {
+    pub fn on_checkpoint_durable(&mut self, group: GroupId, durable: u64) -> Vec<ArchiverEffect> {
         match self.running.take() {
             Some((job, Step::Checkpointing { index, written })) if (job.group, index) == (group, durable) => {
                 mark_if(Mark::EntriesArchived, || written == Some(Written::Copy));
                 mark_if(Mark::EntriesIndexed, || written == Some(Written::Index));
                 self.halvings = self.halvings.saturating_sub(1);
-                vec![job.finish(cx)]
+                job.finish()
             }
             other => {
                 self.running = other;
@@ -253,22 +258,16 @@ impl Archiver {
     }
 
     /// Gives up the job of a partition, if it has one.
-    pub fn stop(&mut self, archive: &mut Archive, group: GroupId) {
-        if self.running.take_if(|(job, _)| job.group == group).is_some() {
-            mark(Mark::ArchivingReplicaRemoved);
-            archive.abandon();
+    pub fn stop(&mut self, group: GroupId) -> Vec<ArchiverEffect> {
+        if self.archiving() != Some(group) {
+            return Vec::new();
         }
+        mark(Mark::ArchivingReplicaRemoved);
+        self.running = None;
+        vec![ArchiverEffect::AbandonFile]
     }
 }
 
-/// Moves the WAL to the newest format that the cluster allows, and returns whether the archive may be used. Until a segment of
-/// such a format is open, an older release could be started again, and would overlook the archive.
-fn upgrade_wal(cx: &mut Context<'_>, is_urgent: bool) -> bool {
-    let format =
-        if cx.metadata.cluster_version >= ClusterVersion::V4 { SEGMENT_FORMAT } else { SEGMENT_FORMAT_ARCHIVED };
-    cx.journal.use_format(format);
-    if is_urgent && cx.journal.format() < format {
-        cx.journal.close_outdated_segment();
-    }
-    cx.journal.format() >= SEGMENT_FORMAT_ARCHIVED
+fn is_wal_long(cx: &Context<'_>) -> bool {
+    cx.journal.is_long() || cx.journal.is_renewing()
 }

@@ -16,14 +16,14 @@ use stream::topic::Compaction;
 use wire::Entry;
 
 use self::pass::{Next, Pass, Step};
-use super::Context;
+use super::{Context, StorageOp};
 use crate::Work;
 use crate::limits::{COMPACTION_BYTES_PER_MS, COMPACTION_HOLD_MAX};
-use crate::replicas::archived::Archived;
-use crate::replicas::compacted;
-use crate::replicas::pacing::batch_bytes;
 use crate::replicas::partition::PartitionReplica;
-use crate::replicas::spans::Span;
+use crate::replicas::partition::archived::Archived;
+use crate::replicas::partition::compacted;
+use crate::replicas::partition::pacing::batch_bytes;
+use crate::replicas::partition::spans::Span;
 use crate::work::Piece;
 
 /// The pause between two requests for an entry.
@@ -45,6 +45,7 @@ pub(crate) struct CleanerInput {
 }
 
 pub(crate) enum CleanerEffect {
+    Storage(GroupId, StorageOp),
     /// The partition's entries have to leave the WAL, or it needs the checkpoint that comes with that.
     Archive(GroupId),
     Work(Work),
@@ -75,10 +76,10 @@ enum State {
     Running(Box<Pass>, Step),
 }
 
-/// Why the compaction of one replica is put off.
+/// Lagging followers and failed passes put off the compaction of a replica.
 #[derive(Default)]
 struct Delays {
-    /// Since when it waits for a follower that makes no progress.
+    /// The replica has waited since then for a follower that makes no progress.
     held_since: Option<Mono>,
     /// The furthest that a follower has come with the compacted records.
     served: u64,
@@ -91,6 +92,7 @@ struct Delays {
 #[derive(Default)]
 pub(crate) struct Cleaner {
     state: State,
+    passes_begun: u64,
     next_check: Mono,
     /// The partitions that the current check has yet to visit.
     unchecked: BTreeSet<GroupId>,
@@ -123,7 +125,7 @@ impl Cleaner {
         }
     }
 
-    pub fn drive(&mut self, cx: &mut Context<'_>, input: &CleanerInput) -> Vec<CleanerEffect> {
+    pub fn drive(&mut self, cx: &Context<'_>, input: &CleanerInput) -> Vec<CleanerEffect> {
         let mut effects = Vec::new();
         if let State::AwaitingArchiver { group, dirty_through } = self.state
             && input.is_clock_confirmed
@@ -140,6 +142,10 @@ impl Cleaner {
             State::Running(mut pass, Step::Ready(cleaning)) => {
                 let next = pass.proceed(cx, cleaning, input, &mut self.read_at);
                 effects.extend(self.settle(cx, pass, next));
+                if self.compacting().is_none() {
+                    // The context does not show the end of the pass yet.
+                    return effects;
+                }
             }
             other => self.state = other,
         }
@@ -179,41 +185,36 @@ impl Cleaner {
         let replicated = input.replicated_through?;
         let last =
             self.delays.entry(group).or_default().last_file(cx.archive.files(group), replicated, input.now.mono)?;
-        let (pass, step) = Pass::plan(cx, group, last, is_dirty, input.now.wall)?;
+        let (pass, step) = Pass::plan(cx, self.passes_begun, group, last, is_dirty, input.now.wall)?;
+        self.passes_begun += 1;
         Some(State::Running(Box::new(pass), step))
     }
 
-    pub fn on_state_read(&mut self, cx: &mut Context<'_>, token: u64, state: Bytes) -> Vec<CleanerEffect> {
-        let Some((mut pass, step)) = self.take_awaiting(token) else { return Vec::new() };
+    pub fn on_state_read(&mut self, cx: &Context<'_>, number: u64, state: Bytes) -> Vec<CleanerEffect> {
+        let Some((mut pass, step)) = self.take_pass(number) else { return Vec::new() };
         let next = pass.on_state_read(step, state);
         self.settle(cx, pass, next)
     }
 
     /// `None`: the read has failed.
-    pub fn on_piece_read(
-        &mut self,
-        cx: &mut Context<'_>,
-        token: u64,
-        entries: Option<Vec<Entry>>,
-    ) -> Vec<CleanerEffect> {
-        let Some((mut pass, step)) = self.take_awaiting(token) else { return Vec::new() };
+    pub fn on_piece_read(&mut self, cx: &Context<'_>, number: u64, entries: Option<Vec<Entry>>) -> Vec<CleanerEffect> {
+        let Some((mut pass, step)) = self.take_pass(number) else { return Vec::new() };
         let Some(entries) = entries else { return self.settle(cx, pass, Next::Fail("its archive cannot be read")) };
         self.read_at = self.read_at.plus(Millis(batch_bytes(&entries) / COMPACTION_BYTES_PER_MS));
         let next = pass.on_piece_read(step, entries);
         self.settle(cx, pass, next)
     }
 
-    pub fn on_piece_cleaned(&mut self, cx: &mut Context<'_>, token: u64, piece: Option<Piece>) -> Vec<CleanerEffect> {
-        let Some((mut pass, step)) = self.take_awaiting(token) else { return Vec::new() };
-        assert!(matches!(step, Step::Working { .. }), "only a piece that was handed out comes back");
-        let next = piece.map_or(Next::Fail("a batch could not be processed"), |piece| pass.on_piece_cleaned(cx, piece));
+    pub fn on_piece_cleaned(&mut self, cx: &Context<'_>, number: u64, piece: Option<Piece>) -> Vec<CleanerEffect> {
+        let Some((mut pass, step)) = self.take_pass(number) else { return Vec::new() };
+        assert!(matches!(step, Step::Working), "only a piece that was handed out comes back");
+        let next = piece.map_or(Next::Fail("a batch could not be processed"), |piece| pass.on_piece_cleaned(piece));
         self.settle(cx, pass, next)
     }
 
-    /// The results of a pass that was stopped may still arrive.
-    fn take_awaiting(&mut self, token: u64) -> Option<(Box<Pass>, Step)> {
+    fn take_pass(&mut self, number: u64) -> Option<(Box<Pass>, Step)> {
         match std::mem::take(&mut self.state) {
-            State::Running(pass, step) if step.token() == Some(token) => Some((pass, step)),
+            State::Running(pass, step) if pass.number == number => Some((pass, step)),
             other => {
                 self.state = other;
                 None
@@ -221,16 +222,16 @@ impl Cleaner {
         }
     }
 
-    fn settle(&mut self, cx: &mut Context<'_>, pass: Box<Pass>, next: Next) -> Vec<CleanerEffect> {
+    fn settle(&mut self, cx: &Context<'_>, pass: Box<Pass>, next: Next) -> Vec<CleanerEffect> {
         let group = pass.group;
         match next {
-            Next::Wait(step) => {
+            Next::Wait(step, ops) => {
                 self.state = State::Running(pass, step);
-                Vec::new()
+                ops.into_iter().map(|op| CleanerEffect::Storage(group, op)).collect()
             }
-            Next::Work { token, piece } => {
-                let work = Work::Clean { token, piece, end: pass.end() };
-                self.state = State::Running(pass, Step::Working { token });
+            Next::Work(piece) => {
+                let work = Work::Clean { token: pass.number, piece, end: pass.end() };
+                self.state = State::Running(pass, Step::Working);
                 vec![CleanerEffect::Work(work)]
             }
             Next::Finish(cleaning, wall) => {
@@ -240,13 +241,12 @@ impl Cleaner {
                 self.unfinished.extend(cleaning.is_full().then_some(group));
                 pass.finish(cx, &cleaning, wall)
             }
-            Next::Abandon => vec![abandon(cx, group)],
+            Next::Abandon => abandon(group),
             Next::Fail(reason) => {
                 self.delays.entry(group).or_default().on_failure();
-                vec![
-                    CleanerEffect::Warn(format!("group {group} is not compacted for now: {reason}")),
-                    abandon(cx, group),
-                ]
+                let mut effects = abandon(group);
+                effects.push(CleanerEffect::Warn(format!("group {group} is not compacted for now: {reason}")));
+                effects
             }
         }
     }
@@ -265,18 +265,18 @@ impl Cleaner {
     }
 
     /// Gives up the pass of a partition, if it has one.
-    pub fn stop(&mut self, cx: &mut Context<'_>, group: GroupId) -> Vec<CleanerEffect> {
+    pub fn stop(&mut self, group: GroupId) -> Vec<CleanerEffect> {
         if self.compacting() != Some(group) {
             return Vec::new();
         }
         self.state = State::Idle;
-        vec![abandon(cx, group)]
+        abandon(group)
     }
 
     /// The same for a replica that is being removed.
-    pub fn forget(&mut self, cx: &mut Context<'_>, group: GroupId) -> Vec<CleanerEffect> {
+    pub fn forget(&mut self, group: GroupId) -> Vec<CleanerEffect> {
         self.delays.remove(&group);
-        self.stop(cx, group)
+        self.stop(group)
     }
 }
 
@@ -300,9 +300,8 @@ impl Delays {
     }
 }
 
-fn abandon(cx: &mut Context<'_>, group: GroupId) -> CleanerEffect {
-    cx.archive.abandon_draft(group);
-    CleanerEffect::Abandoned(group)
+fn abandon(group: GroupId) -> Vec<CleanerEffect> {
+    vec![CleanerEffect::Storage(group, StorageOp::AbandonDraft), CleanerEffect::Abandoned(group)]
 }
 
 /// A replica of a compacted topic with nothing in the way of a pass.

@@ -1,25 +1,22 @@
-//! What the parts of the upkeep can reach. They queue work in the journal and the archive, and only read everything else.
+//! The parts of the upkeep decide from this read-only view of the replicas and their storage.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use archive::{Archive, Cuts};
 use base::GroupId;
-use base::simulation::{Mark, mark};
 use journal::Journal;
 use metadata::Metadata;
 use stream::topic::Retention;
 
 use crate::CoreConfig;
 use crate::replicas::Group;
-use crate::replicas::journal_io::Reads;
 use crate::replicas::partition::PartitionReplica;
 use crate::replicas::pulls::Pulls;
 
 pub(crate) struct Context<'a> {
-    pub journal: &'a mut Journal,
-    pub archive: &'a mut Archive,
-    pub reads: &'a mut Reads,
+    pub journal: &'a Journal,
+    pub archive: &'a Archive,
     pub config: &'a CoreConfig,
     pub metadata: &'a Metadata,
     pub groups: &'a BTreeMap<GroupId, Group>,
@@ -42,16 +39,6 @@ impl<'a> Context<'a> {
     /// A coordinator's partition has no records, so its state is all that it needs.
     pub fn has_no_records(&self, id: GroupId) -> bool {
         self.metadata.partitions.get(&id).is_some_and(|it| it.coordinates.is_some())
-    }
-
-    /// Reads entries from the WAL or, if they have left it, from the archive.
-    pub fn read(&mut self, token: u64, range: archive::Range) {
-        let first = self.journal.first_index(range.group).unwrap_or(0);
-        if range.low < first && !self.archive.files(range.group).is_empty() {
-            mark(Mark::ArchiveRead);
-            return self.archive.read(token, archive::Range { high: range.high.min(first - 1), ..range });
-        }
-        self.journal.probe(token, range.group, range.low, range.high, range.bytes_max);
     }
 
     /// The settings of a partition's topic.

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use wire::Entry;
 
-use crate::replicas::archived::Archived;
+use crate::replicas::partition::archived::Archived;
 
 /// A rebuild that waits for entries. The previous file's record has been read, or rebuilt in the same way.
 pub(crate) struct StateRebuild {

@@ -1,8 +1,5 @@
 //! The parts of the upkeep on one partition, with a journal on a disk in memory and without Raft.
 
-#[path = "../../../../journal/tests/support/mod.rs"]
-mod support;
-
 use archive::{Archive, Bookmark, Output};
 use base::{ClusterId, ReplicaId, TopicId, VersionRange, Wall};
 use bytes::Bytes;
@@ -11,15 +8,16 @@ use stream::{PartitionCommand, Record};
 use wire::{EntryKind, Member};
 
 use super::*;
-use crate::replicas::journal_io::Reads;
+use crate::replicas::partition::PartitionReplica;
 use crate::replicas::pulls::Pulls;
-use crate::replicas::{GroupStage, Machine, PartitionReplica};
+use crate::replicas::reads::Reads;
+use crate::replicas::{GroupStage, Machine, fake_disk};
 use crate::{CoreConfig, Worked};
 
 const ID: GroupId = GroupId(7);
 
 struct Bench {
-    wal: support::Host,
+    wal: fake_disk::Host,
     archive: Archive,
     reads: Reads,
     config: CoreConfig,
@@ -32,7 +30,7 @@ impl Bench {
     /// A compacted partition whose entries 2 to 11 have one record each, all with the same key.
     fn new() -> Bench {
         let config = crate::requests::tests::core().config;
-        let mut wal = support::Host::started(config.segment_bytes);
+        let mut wal = fake_disk::Host::started(config.segment_bytes);
         wal.birth(ID.0, 1);
         wal.journal.use_format(base::version::SEGMENT_FORMAT);
         wal.journal.close_outdated_segment();
@@ -67,9 +65,26 @@ impl Bench {
         bench
     }
 
-    fn cx(&mut self) -> Context<'_> {
-        let Bench { wal, archive, reads, config, metadata, groups, pulls } = self;
-        Context { journal: &mut wal.journal, archive, reads, config, metadata, groups, pulls }
+    fn cx(&self) -> Context<'_> {
+        let Bench { wal, archive, config, metadata, groups, pulls, .. } = self;
+        Context { journal: &wal.journal, archive, config, metadata, groups, pulls }
+    }
+
+    fn store(&mut self, op: StorageOp) {
+        op.carry_out(ID, &mut self.wal.journal, &mut self.archive, &mut self.reads);
+    }
+
+    fn carry_out(&mut self, effects: Vec<ArchiverEffect>) {
+        for effect in effects {
+            match effect {
+                ArchiverEffect::Storage(_, op) => self.store(op),
+                ArchiverEffect::Finished(_, archived) => {
+                    let partition = self.groups.get_mut(&ID).and_then(Group::as_partition_mut).unwrap();
+                    partition.on_archived(*archived, self.archive.files(ID));
+                }
+                _ => {}
+            }
+        }
     }
 
     fn append(&mut self, kind: EntryKind, data: Bytes) {
@@ -80,7 +95,7 @@ impl Bench {
         if let Some(batch) = partition.state.apply(entry.index, 1, kind, &entry.data).unwrap() {
             partition.on_committed(batch);
         }
-        self.wal.append(vec![support::entries(ID.0, vec![entry])]);
+        self.wal.append(vec![fake_disk::entries(ID.0, vec![entry])]);
         self.wal.settle();
     }
 
@@ -95,41 +110,42 @@ impl Bench {
 
     /// Runs a job to its end, and returns the entries of each archive file.
     fn archive(&mut self, archiver: &mut Archiver, compacting: Option<GroupId>) -> Vec<(u64, u64)> {
-        let mut effects = archiver.drive(&mut self.cx(), compacting, Mono(0));
+        self.carry_out(archiver.drive(&self.cx(), compacting, Mono(0)));
         while archiver.archiving().is_some() {
             self.wal.collect();
             self.wal.settle();
-            effects.extend(match self.next_from_archive() {
-                Some(Output::Written) => archiver.on_piece_written(&mut self.cx()),
-                Some(Output::Stored(_)) => archiver.on_file_durable(&mut self.cx()),
+            let effects = match self.next_from_archive() {
+                Some(Output::Written) => archiver.on_piece_written(&self.cx()),
+                Some(Output::Stored(_)) => archiver.on_file_durable(&self.cx()),
                 Some(other) => panic!("{other:?}"),
                 None => match self.wal.outputs.pop_front().expect("the job waits for something") {
-                    journal::Output::Read { result, .. } => archiver.on_entries_read(&mut self.cx(), result.unwrap()),
-                    journal::Output::CheckpointDone { group, index } => {
-                        archiver.on_checkpoint_durable(&mut self.cx(), group, index)
-                    }
+                    journal::Output::Read { result, .. } => archiver.on_entries_read(&self.cx(), result.unwrap()),
+                    journal::Output::CheckpointDone { group, index } => archiver.on_checkpoint_durable(group, index),
                     _ => Vec::new(),
                 },
-            });
+            };
+            self.carry_out(effects);
         }
-        let files = self.archive.files(ID);
-        if let Some(ArchiverEffect::Finished(_, archived)) = effects.pop() {
-            self.groups.get_mut(&ID).and_then(Group::as_partition_mut).unwrap().on_archived(*archived, files);
-        }
-        files.iter().map(|file| (file.first, file.last)).collect()
+        self.archive.files(ID).iter().map(|file| (file.first, file.last)).collect()
     }
 
     /// Drives the cleaner until it wants something other than work.
     fn clean(&mut self, cleaner: &mut Cleaner, input: &CleanerInput) -> Option<CleanerEffect> {
         (0..20).find_map(|_| {
-            if let Some(Output::Read { token, entries, .. }) = self.next_from_archive()
-                && let Some(CleanerEffect::Work(work)) =
-                    cleaner.on_piece_read(&mut self.cx(), token, Some(entries)).pop()
+            let effects = if let Some(Output::Read { token, entries, .. }) = self.next_from_archive()
+                && let Some(ReadFor::Cleaner { pass, .. }) = self.reads.end(token)
+                && let Some(CleanerEffect::Work(work)) = cleaner.on_piece_read(&self.cx(), pass, Some(entries)).pop()
                 && let Worked::Cleaned { token, piece } = work.carry_out()
             {
-                assert!(cleaner.on_piece_cleaned(&mut self.cx(), token, piece).is_empty());
+                cleaner.on_piece_cleaned(&self.cx(), token, piece)
+            } else {
+                cleaner.drive(&self.cx(), input)
+            };
+            for effect in effects {
+                let CleanerEffect::Storage(_, op) = effect else { return Some(effect) };
+                self.store(op);
             }
-            cleaner.drive(&mut self.cx(), input).into_iter().next()
+            None
         })
     }
 }
@@ -157,12 +173,31 @@ fn a_sweep_copies_nothing_and_survives_a_late_full_disk() {
     bench.append(EntryKind::Command, PartitionCommand::StartAt(4).encode());
     let mut archiver = Archiver::default();
     archiver.drop_deleted(vec![ID]);
-    archiver.drive(&mut bench.cx(), None, Mono(0));
+    bench.carry_out(archiver.drive(&bench.cx(), None, Mono(0)));
     // This job has no file, so the error belongs to one that was stopped.
     archiver.on_disk_full(Mono(0));
     assert!(archiver.is_dropping() && archiver.is_paused(Mono(0)));
     assert_eq!(bench.archive(&mut archiver, None), []);
     assert_eq!((bench.wal.journal.first_index(ID), archiver.is_dropping()), (Some(6), false));
+}
+
+#[test]
+fn a_late_read_does_not_reach_the_next_job() {
+    let mut bench = Bench::new();
+    bench.append(EntryKind::Command, PartitionCommand::StartAt(4).encode());
+    let mut archiver = Archiver::default();
+    let jobs = [(); 2].map(|()| {
+        archiver.stop(ID);
+        archiver.request(ID);
+        let Some(ArchiverEffect::Storage(ID, op)) = archiver.drive(&bench.cx(), None, Mono(0)).pop() else {
+            panic!("it is idle")
+        };
+        let StorageOp::ReadWal { reader: ReadFor::Archiver { job, .. }, low: 2, high: 12 } = op else {
+            panic!("it reads nothing")
+        };
+        job
+    });
+    assert_eq!(jobs.map(|job| archiver.partition_of(job)), [None, Some(ID)]);
 }
 
 #[test]
@@ -183,6 +218,7 @@ fn a_pass_waits_for_the_clock_the_archiver_and_the_followers() {
     let bytes = bench.archive.files(ID)[0].batch_bytes;
     assert!(bench.clean(&mut cleaner, &CleanerInput { replicated_through: Some(10), ..ready }).is_none());
     assert!(bench.clean(&mut cleaner, &CleanerInput { archiving: Some(ID), ..ready }).is_none());
+    assert!(cleaner.on_piece_read(&bench.cx(), 99, None).is_empty(), "another pass's failure has ended this one");
     assert!(matches!(bench.clean(&mut cleaner, &ready), Some(CleanerEffect::Finished { .. })));
     assert_eq!(bench.archive.files(ID)[0].batch_bytes, bytes / 10);
 }

@@ -10,7 +10,6 @@
 //! ```
 
 use archive::{ArchiveFile, Outline};
-use base::limits::LOG_READ_BYTES_MAX;
 use base::simulation::{Mark, Plant, mark, planted};
 use base::version::SEGMENT_FORMAT;
 use base::{GroupId, ReplicaId};
@@ -22,11 +21,11 @@ use wire::{Entry, SnapshotMeta};
 
 use super::ArchiverEffect;
 use crate::errors::EntryError;
-use crate::replicas::archived::Archived;
-use crate::replicas::journal_io::ReadFor;
-use crate::replicas::pacing::batch_bytes;
-use crate::replicas::upkeep::Context;
+use crate::replicas::partition::archived::Archived;
+use crate::replicas::partition::pacing::batch_bytes;
+use crate::replicas::reads::ReadFor;
 use crate::replicas::upkeep::density::Form;
+use crate::replicas::upkeep::{Context, StorageOp};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Goal {
@@ -35,47 +34,31 @@ pub(super) enum Goal {
     ShortenWal,
 }
 
-/// What an archive file has of its entries.
+/// An archive file either holds its entries, or points to them in pinned segments.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Written {
     Copy,
     Index,
 }
 
-/// What a job waits for.
+/// A job waits for one thing at a time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Step {
-    /// The partition's state at the start of the oldest archive file that survives retention.
-    ReadingBaseState {
-        read: u64,
-    },
-    SkippingDeleted {
-        read: u64,
-    },
-    /// The hard links that pin the WAL segments which the archive file will index.
+    /// The job reads the partition's state at the start of the oldest archive file that survives retention.
+    ReadingBaseState,
+    SkippingDeleted,
+    /// The journal creates the hard links that pin the WAL segments which the archive file will index.
     Linking,
     Writing(Written),
-    /// The entries for the next piece of the file.
-    Reading {
-        read: u64,
-        written: Written,
-    },
+    /// The job reads the entries for the next piece of the file.
+    Reading(Written),
     Checkpointing {
         index: u64,
         written: Option<Written>,
     },
 }
 
-impl Step {
-    pub fn read(self) -> Option<u64> {
-        match self {
-            Step::ReadingBaseState { read } | Step::SkippingDeleted { read } | Step::Reading { read, .. } => Some(read),
-            Step::Linking | Step::Writing(_) | Step::Checkpointing { .. } => None,
-        }
-    }
-}
-
-/// Why a job ends without a checkpoint.
+/// A job ends without a checkpoint for these reasons.
 pub(super) enum Stop {
     NothingToDo,
     /// The file of an earlier attempt has yet to be removed.
@@ -90,6 +73,8 @@ impl<E: Into<EntryError>> From<E> for Stop {
 }
 
 pub(super) struct Job {
+    /// The reads of a stopped job may still complete, so they carry this number.
+    pub number: u64,
     pub group: GroupId,
     pub goal: Goal,
     replica: ReplicaId,
@@ -116,7 +101,14 @@ pub(super) fn is_deleted(file: &ArchiveFile, start_offset: i64) -> bool {
 
 impl Job {
     /// `None` if nothing of the partition can leave the WAL now.
-    pub fn plan(cx: &Context<'_>, id: GroupId, goal: Goal, may_delete: bool, halvings: u32) -> Option<Job> {
+    pub fn plan(
+        cx: &Context<'_>,
+        number: u64,
+        id: GroupId,
+        goal: Goal,
+        may_delete: bool,
+        halvings: u32,
+    ) -> Option<Job> {
         let record = cx.metadata.partitions.get(&id)?;
         let (group, partition) = cx.archivable(id)?;
         let archived = match &partition.archived {
@@ -129,6 +121,7 @@ impl Job {
         }
         let limit = cx.journal.archive_limit(id).filter(|last| goal == Goal::ShortenWal && *last > archived.meta.index);
         Some(Job {
+            number,
             group: id,
             goal,
             replica: group.replica,
@@ -150,12 +143,20 @@ impl Job {
         std::mem::take(&mut self.effects)
     }
 
+    fn store(&mut self, op: StorageOp) {
+        self.effects.push(ArchiverEffect::Storage(self.group, op));
+    }
+
+    fn reader(&self) -> ReadFor {
+        ReadFor::Archiver { group: self.group, job: self.number }
+    }
+
     fn next_index(&self) -> u64 {
         self.archived.meta.index + 1
     }
 
     /// Lets the log begin with the oldest archive file that is retained.
-    pub fn begin(&mut self, cx: &mut Context<'_>) -> Result<Step, Stop> {
+    pub fn begin(&mut self, cx: &Context<'_>) -> Result<Step, Stop> {
         if let Some((group, partition)) = cx.partition(self.group).filter(|(_, it)| !it.lost_in_wal.is_empty()) {
             assert!(cx.has_no_records(self.group), "records cannot be restored from the state");
             // The entries cannot be read, so the job takes their result from the running replica.
@@ -173,9 +174,8 @@ impl Job {
             if deleted > 0 && oldest.is_compacted() {
                 self.archived.delete_compacted_below(oldest.base_offset)?;
             } else if deleted > 0 {
-                let read = cx.reads.begin(ReadFor::Archive(self.group));
-                cx.archive.read_state(read, self.group, self.retain_from);
-                return Ok(Step::ReadingBaseState { read });
+                self.store(StorageOp::ReadState { reader: self.reader(), first: self.retain_from });
+                return Ok(Step::ReadingBaseState);
             }
         }
         let is_all_deleted =
@@ -183,7 +183,7 @@ impl Job {
         if is_all_deleted || cx.has_no_records(self.group) { self.skip_next(cx) } else { self.begin_file(cx) }
     }
 
-    pub fn on_base_state_read(&mut self, cx: &mut Context<'_>, state: Result<Bytes, String>) -> Result<Step, Stop> {
+    pub fn on_base_state_read(&mut self, cx: &Context<'_>, state: Result<Bytes, String>) -> Result<Step, Stop> {
         match state {
             Ok(state) => self.archived.begin_with(state)?,
             Err(reason) => {
@@ -199,12 +199,12 @@ impl Job {
         self.begin_file(cx)
     }
 
-    pub fn on_entries_read(&mut self, cx: &mut Context<'_>, step: Step, entries: Vec<Entry>) -> Result<Step, Stop> {
+    pub fn on_entries_read(&mut self, cx: &Context<'_>, step: Step, entries: Vec<Entry>) -> Result<Step, Stop> {
         let outlines = || entries.iter().map(Outline::of).collect::<Vec<_>>();
         match step {
-            Step::SkippingDeleted { .. } => self.skip(cx, &outlines()),
-            Step::Reading { written: Written::Index, .. } => self.index(cx, &outlines()),
-            Step::Reading { written: Written::Copy, .. } => self.copy(cx, entries),
+            Step::SkippingDeleted => self.skip(cx, &outlines()),
+            Step::Reading(Written::Index) => self.index(outlines()),
+            Step::Reading(Written::Copy) => self.copy(cx, entries),
             _ => unreachable!("no entries are read in {step:?}"),
         }
     }
@@ -215,11 +215,10 @@ impl Job {
         Some(partition.outlines.range(self.next_index(), self.target)).filter(|outlines| !outlines.is_empty())
     }
 
-    fn read(&self, cx: &mut Context<'_>) -> u64 {
+    fn read_for(&mut self, step: Step) -> Step {
         assert!(self.next_index() <= self.target, "a job reads only up to its target");
-        let token = cx.reads.begin(ReadFor::Archive(self.group));
-        cx.journal.probe(token, self.group, self.next_index(), self.target, LOG_READ_BYTES_MAX);
-        token
+        self.store(StorageOp::ReadWal { reader: self.reader(), low: self.next_index(), high: self.target });
+        step
     }
 
     fn apply(&mut self, outlines: &[Outline]) -> Result<(), EntryError> {
@@ -229,14 +228,14 @@ impl Job {
         Ok(())
     }
 
-    fn skip_next(&mut self, cx: &mut Context<'_>) -> Result<Step, Stop> {
+    fn skip_next(&mut self, cx: &Context<'_>) -> Result<Step, Stop> {
         match self.outlines(cx) {
             Some(outlines) => self.skip(cx, &outlines),
-            None => Ok(Step::SkippingDeleted { read: self.read(cx) }),
+            None => Ok(self.read_for(Step::SkippingDeleted)),
         }
     }
 
-    fn skip(&mut self, cx: &mut Context<'_>, outlines: &[Outline]) -> Result<Step, Stop> {
+    fn skip(&mut self, cx: &Context<'_>, outlines: &[Outline]) -> Result<Step, Stop> {
         let is_deleted = |it: &&Outline| it.header().is_none_or(|header| header.last_offset() < self.start_offset);
         let deleted = outlines.iter().take_while(is_deleted).count();
         self.apply(&outlines[..deleted])?;
@@ -254,7 +253,7 @@ impl Job {
         self.begin_file(cx)
     }
 
-    pub fn begin_file(&mut self, cx: &mut Context<'_>) -> Result<Step, Stop> {
+    pub fn begin_file(&mut self, cx: &Context<'_>) -> Result<Step, Stop> {
         let first = self.next_index();
         if !cx.archive.can_begin(self.group, self.replica, first) {
             return Err(Stop::NameTaken);
@@ -262,23 +261,36 @@ impl Job {
         // Retention deletes whole files, so the young records of a file would keep its old ones.
         let last_in_time = cx.partition(self.group).and_then(|(_, partition)| partition.spans.last_of_file(first));
         self.target = self.target.min(last_in_time.unwrap_or(u64::MAX));
-        let begins = (first, self.archived.partition.next_offset());
-        Ok(match self.form(cx) {
-            Form::Indexed(extents) if pin(cx, &extents) => {
+        let extents = match self.form(cx) {
+            Form::Indexed(extents) => {
+                if !self.pin(cx, &extents) {
+                    self.effects.push(ArchiverEffect::RunAgain);
+                    return Ok(Step::Linking);
+                }
                 self.target = first + extents.len() as u64 - 1;
-                cx.archive.begin_indexed(self.group, self.replica, begins, self.archived.snapshot(), extents);
-                Step::Writing(Written::Index)
-            }
-            Form::Indexed(_) => {
-                self.effects.push(ArchiverEffect::RunAgain);
-                Step::Linking
+                Some(extents)
             }
             Form::Copied(last) => {
                 self.target = last;
-                cx.archive.begin(self.group, self.replica, begins, self.archived.snapshot());
-                Step::Writing(Written::Copy)
+                None
             }
-        })
+        };
+        let written = if extents.is_some() { Written::Index } else { Written::Copy };
+        let base_offset = self.archived.partition.next_offset();
+        let state = self.archived.snapshot();
+        self.store(StorageOp::BeginFile { replica: self.replica, first, base_offset, state, extents });
+        Ok(Step::Writing(written))
+    }
+
+    /// Has the segments of these extents pinned, and returns whether all are pinned already.
+    fn pin(&mut self, cx: &Context<'_>, extents: &[Extent]) -> bool {
+        let segments = extents.chunk_by(|one, next| one.segment == next.segment).map(|run| run[0].segment);
+        let mut are_pinned = true;
+        for segment in segments.filter(|segment| !cx.journal.is_pinned(*segment)) {
+            self.store(StorageOp::PinSegment(segment));
+            are_pinned = false;
+        }
+        are_pinned || planted(Plant::IndexedBeforeLinked)
     }
 
     fn form(&self, cx: &Context<'_>) -> Form {
@@ -292,22 +304,22 @@ impl Job {
         }
     }
 
-    pub fn next_piece(&mut self, cx: &mut Context<'_>, written: Written) -> Result<Step, Stop> {
+    pub fn next_piece(&mut self, cx: &Context<'_>, written: Written) -> Result<Step, Stop> {
         if written == Written::Index
             && let Some(outlines) = self.outlines(cx)
         {
-            return self.index(cx, &outlines);
+            return self.index(outlines);
         }
-        Ok(Step::Reading { read: self.read(cx), written })
+        Ok(self.read_for(Step::Reading(written)))
     }
 
-    fn index(&mut self, cx: &mut Context<'_>, outlines: &[Outline]) -> Result<Step, Stop> {
-        self.apply(outlines)?;
-        cx.archive.add_outlines(outlines);
+    fn index(&mut self, outlines: Vec<Outline>) -> Result<Step, Stop> {
+        self.apply(&outlines)?;
+        self.store(StorageOp::AddOutlines(outlines));
         Ok(Step::Writing(Written::Index))
     }
 
-    fn copy(&mut self, cx: &mut Context<'_>, mut entries: Vec<Entry>) -> Result<Step, Stop> {
+    fn copy(&mut self, cx: &Context<'_>, mut entries: Vec<Entry>) -> Result<Step, Stop> {
         entries.iter().try_for_each(|entry| self.archived.apply(entry))?;
         self.effects.push(ArchiverEffect::Progress { batch_bytes: batch_bytes(&entries) });
         if planted(Plant::ArchiveLosesEntry) && entries.len() > 1 {
@@ -315,19 +327,19 @@ impl Job {
         }
         let bytes = cx.archive.written() + entries.iter().map(|entry| entry.data.len() as u64).sum::<u64>();
         let is_full = bytes >= self.file_bytes_max.min(cx.config.segment_bytes >> self.halvings);
-        cx.archive.add(&entries, is_full || self.next_index() > self.target);
+        self.store(StorageOp::AddEntries { entries, is_last: is_full || self.next_index() > self.target });
         Ok(Step::Writing(Written::Copy))
     }
 
     /// The entries are deleted or durable elsewhere, so the WAL may forget them.
-    pub fn checkpoint(&self, cx: &mut Context<'_>, written: Option<Written>) -> Step {
+    pub fn checkpoint(&mut self, cx: &Context<'_>, written: Option<Written>) -> Step {
         assert!(self.archived.meta.index <= self.target, "only applied entries leave the WAL");
         let retained = cx.archive.files(self.group).iter().filter(|file| file.last >= self.retain_from);
         let mut files: Vec<_> = retained.cloned().collect();
         if planted(Plant::ArchiveForgetsSegment) {
             files.pop();
         }
-        cx.journal.checkpoint(Checkpoint {
+        let checkpoint = Checkpoint {
             group: self.group,
             replica: self.replica,
             meta: self.archived.meta.clone(),
@@ -335,23 +347,15 @@ impl Job {
             install: false,
             keep_from: self.next_index(),
             hard_state: None,
-        });
+        };
+        self.store(StorageOp::Checkpoint(Box::new(checkpoint)));
         Step::Checkpointing { index: self.archived.meta.index, written }
     }
 
     /// Removes the files that the durable checkpoint no longer names.
-    pub fn finish(self, cx: &mut Context<'_>) -> ArchiverEffect {
-        cx.archive.remove_before(self.group, self.retain_from);
-        cx.archive.remove_replaced(self.group);
-        ArchiverEffect::Finished(self.group, Box::new(self.archived))
+    pub fn finish(mut self) -> Vec<ArchiverEffect> {
+        self.store(StorageOp::RemoveFilesBefore(self.retain_from));
+        self.effects.push(ArchiverEffect::Finished(self.group, Box::new(self.archived)));
+        self.effects
     }
-}
-
-/// Asks the WAL to pin the segments of these extents, and returns whether all are pinned by now.
-fn pin(cx: &mut Context<'_>, extents: &[Extent]) -> bool {
-    let mut are_pinned = true;
-    for extents in extents.chunk_by(|one, next| one.segment == next.segment) {
-        are_pinned &= cx.journal.pin(extents[0].segment);
-    }
-    are_pinned || planted(Plant::IndexedBeforeLinked)
 }

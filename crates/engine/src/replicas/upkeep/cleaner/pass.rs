@@ -14,13 +14,15 @@ use wire::{Entry, EntryKind};
 
 use super::{CleanerEffect, CleanerInput, compactable};
 use crate::limits::COMPACTION_PIECE_BYTES;
-use crate::replicas::compacted;
-use crate::replicas::journal_io::ReadFor;
-use crate::replicas::spans::Span;
-use crate::replicas::upkeep::Context;
+use crate::replicas::partition::compacted;
+use crate::replicas::partition::spans::Span;
+use crate::replicas::reads::ReadFor;
+use crate::replicas::upkeep::{Context, StorageOp};
 use crate::work::Piece;
 
 pub(super) struct Pass {
+    /// The results of a stopped pass may still arrive, so they carry this number.
+    pub number: u64,
     pub group: GroupId,
     phase: Phase,
     /// The offset that is read next.
@@ -40,32 +42,19 @@ enum Phase {
     },
 }
 
-/// What a pass waits for. The table of keys travels with each piece, so no step has a second one.
+/// A pass waits for one thing at a time. The table of keys travels with each piece, so no step has a second one.
 pub(super) enum Step {
     Ready(Box<Cleaning>),
-    ReadingState { token: u64, cleaning: Box<Cleaning>, end: i64 },
-    ReadingPiece { token: u64, cleaning: Box<Cleaning> },
-    Working { token: u64 },
-}
-
-impl Step {
-    pub fn token(&self) -> Option<u64> {
-        match self {
-            Step::Ready(_) => None,
-            Step::ReadingState { token, .. } | Step::ReadingPiece { token, .. } | Step::Working { token } => {
-                Some(*token)
-            }
-        }
-    }
+    ReadingState { cleaning: Box<Cleaning>, end: i64 },
+    ReadingPiece(Box<Cleaning>),
+    Working,
 }
 
 #[must_use]
 pub(super) enum Next {
-    Wait(Step),
-    Work {
-        token: u64,
-        piece: Piece,
-    },
+    /// The pass takes this step, for which it needs these operations.
+    Wait(Step, Vec<StorageOp>),
+    Work(Piece),
     Finish(Box<Cleaning>, Wall),
     /// The pass would change nothing, or the topic is no longer compacted.
     Abandon,
@@ -76,6 +65,7 @@ impl Pass {
     /// A pass that ends with the file `last` at the latest.
     pub fn plan(
         cx: &Context<'_>,
+        number: u64,
         group: GroupId,
         last: &ArchiveFile,
         is_dirty: bool,
@@ -96,9 +86,19 @@ impl Pass {
             keys_max: cx.config.compaction_keys_max,
             transactions: partition.state.transaction_index(),
         });
-        let pass =
-            Pass { group, phase: Phase::CollectingKeys, next_offset: dirty_from, through: last.last, dirty: None };
+        let pass = Pass {
+            number,
+            group,
+            phase: Phase::CollectingKeys,
+            next_offset: dirty_from,
+            through: last.last,
+            dirty: None,
+        };
         Some((pass, Step::Ready(Box::new(cleaning))))
+    }
+
+    fn reader(&self) -> ReadFor {
+        ReadFor::Cleaner { group: self.group, pass: self.number }
     }
 
     /// The offset up to which records are copied, once the keys are collected.
@@ -109,14 +109,14 @@ impl Pass {
     /// Takes the next step. A read is allowed from `read_at` on, and sets it.
     pub fn proceed(
         &mut self,
-        cx: &mut Context<'_>,
+        cx: &Context<'_>,
         cleaning: Box<Cleaning>,
         input: &CleanerInput,
         read_at: &mut Mono,
     ) -> Next {
         let wants_piece = match (&self.phase, cx.archive.draft_is_durable(self.group)) {
             (Phase::CollectingKeys, _) if cleaning.is_collecting() => true,
-            (Phase::CollectingKeys, _) => return self.begin_copying(cx, cleaning).map_or(Next::Abandon, Next::Wait),
+            (Phase::CollectingKeys, _) => return self.begin_copying(cx, cleaning).unwrap_or(Next::Abandon),
             (_, None) => return Next::Fail("the disk has no room for the records that stay"),
             (_, Some(false)) => false,
             (Phase::Copying { end, .. }, _) if self.next_offset < *end => true,
@@ -126,18 +126,17 @@ impl Pass {
             _ => return Next::Finish(cleaning, input.now.wall),
         };
         if !wants_piece || input.now.mono < *read_at {
-            return Next::Wait(Step::Ready(cleaning));
+            return Next::Wait(Step::Ready(cleaning), Vec::new());
         }
         *read_at = input.now.mono;
-        let token = cx.reads.begin(ReadFor::Cleaner(self.group));
         let bytes_max = COMPACTION_PIECE_BYTES.min(cx.config.segment_bytes / 16) as usize;
         let seek = Some(Seek::Offset(self.next_offset));
-        cx.archive.read(token, archive::Range { group: self.group, low: 0, high: self.through, seek, bytes_max });
-        Next::Wait(Step::ReadingPiece { token, cleaning })
+        let range = archive::Range { group: self.group, low: 0, high: self.through, seek, bytes_max };
+        Next::Wait(Step::ReadingPiece(cleaning), vec![StorageOp::ReadArchive { reader: self.reader(), range }])
     }
 
     /// The draft will replace the files up to the one in which collecting ended.
-    fn begin_copying(&mut self, cx: &mut Context<'_>, cleaning: Box<Cleaning>) -> Option<Step> {
+    fn begin_copying(&mut self, cx: &Context<'_>, cleaning: Box<Cleaning>) -> Option<Next> {
         let (group, partition) = cx.partition(self.group)?;
         let archived = partition.archived.as_ref()?;
         let plan = cleaning.plan();
@@ -151,47 +150,45 @@ impl Pass {
         let end = last.next_offset;
         self.through = last.last.max(archived.origin.meta.index);
         self.next_offset = plan.start;
-        cx.archive.begin_draft(self.group, group.replica, plan.start, cx.cuts(self.group));
+        let draft =
+            StorageOp::BeginDraft { replica: group.replica, base_offset: plan.start, cuts: cx.cuts(self.group) };
         if self.through == archived.meta.index {
             self.phase = Phase::Copying { end, state: archived.snapshot() };
-            return Some(Step::Ready(cleaning));
+            return Some(Next::Wait(Step::Ready(cleaning), vec![draft]));
         }
-        let token = cx.reads.begin(ReadFor::Cleaner(self.group));
-        cx.archive.read_state(token, self.group, self.through + 1);
-        Some(Step::ReadingState { token, cleaning, end })
+        let read = StorageOp::ReadState { reader: self.reader(), first: self.through + 1 };
+        Some(Next::Wait(Step::ReadingState { cleaning, end }, vec![draft, read]))
     }
 
     pub fn on_state_read(&mut self, step: Step, state: Bytes) -> Next {
-        let Step::ReadingState { cleaning, end, .. } = step else { unreachable!("no state is being read") };
+        let Step::ReadingState { cleaning, end } = step else { unreachable!("no state is being read") };
         self.phase = Phase::Copying { end, state };
-        Next::Wait(Step::Ready(cleaning))
+        Next::Wait(Step::Ready(cleaning), Vec::new())
     }
 
     pub fn on_piece_read(&mut self, step: Step, mut entries: Vec<Entry>) -> Next {
-        let Step::ReadingPiece { token, cleaning } = step else { unreachable!("no piece is being read") };
+        let Step::ReadingPiece(cleaning) = step else { unreachable!("no piece is being read") };
         entries.retain(|entry| entry.kind == EntryKind::Batch);
         let Some(last) = entries.last().and_then(|last| BatchHeader::read(&last.data).ok()) else {
             return Next::Fail("its archive does not hold what its index says");
         };
         self.next_offset = last.last_offset() + 1;
-        Next::Work { token, piece: Piece { cleaning, entries } }
+        Next::Work(Piece { cleaning, entries })
     }
 
     /// The piece now has only the surviving records.
-    pub fn on_piece_cleaned(&mut self, cx: &mut Context<'_>, Piece { cleaning, entries }: Piece) -> Next {
+    pub fn on_piece_cleaned(&mut self, Piece { cleaning, entries }: Piece) -> Next {
         let headers = entries.iter().filter_map(|entry| BatchHeader::read(&entry.data).ok());
         for header in headers.filter(|header| header.last_offset() >= cleaning.below()) {
             let span = Span::of_batch(header.base_offset, header.last_offset(), header.max_timestamp, header.bytes);
             self.dirty = Some(self.dirty.map_or(span, |dirty| dirty.and(span)));
         }
-        if let Some(end) = self.end() {
-            cx.archive.add_to_draft(self.group, &entries, self.next_offset >= end);
-        }
-        Next::Wait(Step::Ready(cleaning))
+        let add = self.end().map(|end| StorageOp::AddToDraft { entries, is_last: self.next_offset >= end });
+        Next::Wait(Step::Ready(cleaning), Vec::from_iter(add))
     }
 
     /// Lets readers and followers get the durable draft from now on.
-    pub fn finish(&self, cx: &mut Context<'_>, cleaning: &Cleaning, wall: Wall) -> Vec<CleanerEffect> {
+    pub fn finish(&self, cx: &Context<'_>, cleaning: &Cleaning, wall: Wall) -> Vec<CleanerEffect> {
         let group = self.group;
         let Phase::Copying { state, .. } = &self.phase else { unreachable!("a pass finishes after copying") };
         let (_, partition) = cx.partition(group).expect("a pass is stopped before its replica is removed");
@@ -202,8 +199,10 @@ impl Pass {
             return vec![CleanerEffect::Fail(format!("the archive of group {group} cannot be read: {reason}"))];
         }
         mark(Mark::PartitionCompacted);
-        cx.archive.adopt_draft(group, self.through);
-        let mut effects = vec![CleanerEffect::Finished { group, archived, expired_below }];
+        let mut effects = vec![
+            CleanerEffect::Storage(group, StorageOp::AdoptDraft { through: self.through }),
+            CleanerEffect::Finished { group, archived, expired_below },
+        ];
         if cleaning.has_passed_over() {
             effects.push(CleanerEffect::Warn(format!(
                 "group {group} has a record batch that compaction cannot rewrite, because it is malformed or too large \

@@ -10,9 +10,9 @@ use base::Mono;
 use base::limits::ARCHIVE_AFTER_SEGMENTS;
 use wire::{Entry, EntryKind};
 
-use super::Answer;
 use crate::Reply;
 use crate::limits::{ARCHIVE_BACKLOG_SEGMENTS_MAX, PRODUCE_DELAY_MAX};
+use crate::replicas::Answer;
 
 /// Each group may add this part of a WAL segment to the backlog, because even a small archive file costs several syncs.
 const GROUP_SHARE: u64 = 64;
@@ -28,7 +28,7 @@ pub(crate) struct Pacing {
 }
 
 /// How the log stands.
-pub(super) struct LogState {
+pub struct LogState {
     pub bytes: u64,
     pub segment_bytes: u64,
     pub groups: usize,
@@ -36,16 +36,16 @@ pub(super) struct LogState {
     pub archiving: bool,
 }
 
-pub(super) fn batch_bytes(entries: &[Entry]) -> u64 {
+pub fn batch_bytes(entries: &[Entry]) -> u64 {
     entries.iter().filter(|entry| entry.kind == EntryKind::Batch).map(|entry| entry.data.len() as u64).sum()
 }
 
 impl Pacing {
-    pub(super) fn appended(&mut self, entries: &[Entry]) {
+    pub fn appended(&mut self, entries: &[Entry]) {
         self.backlog += batch_bytes(entries);
     }
 
-    pub(super) fn archived(&mut self, bytes: u64) {
+    pub fn archived(&mut self, bytes: u64) {
         self.backlog = self.backlog.saturating_sub(bytes);
     }
 
@@ -59,7 +59,7 @@ impl Pacing {
     }
 
     /// The answers that have waited enough.
-    pub(super) fn release(&mut self, log: &LogState, now: Mono) -> Vec<Answer> {
+    pub fn release(&mut self, log: &LogState, now: Mono) -> Vec<Answer> {
         // Deleted topics leave the log without being archived.
         self.backlog = self.backlog.min(log.bytes.saturating_sub(ARCHIVE_AFTER_SEGMENTS * log.segment_bytes));
         let allowed = (ARCHIVE_BACKLOG_SEGMENTS_MAX + log.groups as u64 / GROUP_SHARE) * log.segment_bytes;

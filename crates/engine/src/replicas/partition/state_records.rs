@@ -1,14 +1,15 @@
-//! Delivers the state records of archive files to those who read them, and has a damaged one [rebuilt](StateRebuild) first.
+//! Retention and compaction cannot go on without an archive file's state record. So a damaged one is
+//! [rebuilt](StateRebuild) before its reader gets it.
 
 use base::GroupId;
 use base::limits::LOG_READ_BYTES_MAX;
 use bytes::Bytes;
 use wire::Entry;
 
-use super::Replicas;
 use super::archived::Archived;
-use super::journal_io::ReadFor;
-use super::upkeep::{Rebuilt, Scrubbed, StateRebuild};
+use crate::replicas::Replicas;
+use crate::replicas::reads::ReadFor;
+use crate::replicas::upkeep::{Rebuilt, Scrubbed, StateRebuild};
 
 /// A read that has found a state record damaged, and waits for its rebuild.
 pub(crate) struct DamagedState {
@@ -19,19 +20,22 @@ pub(crate) struct DamagedState {
 }
 
 impl Replicas {
-    pub(super) fn on_state_read(&mut self, token: u64, state: Result<Bytes, String>) {
+    pub fn on_state_read(&mut self, token: u64, state: Result<Bytes, String>) {
         match self.reads.end(token) {
-            Some(ReadFor::Cleaner(_)) => self.with_cleaner(|cleaner, cx| match state {
-                Ok(state) => cleaner.on_state_read(cx, token, state),
-                Err(_) => cleaner.on_piece_read(cx, token, None),
+            Some(ReadFor::Cleaner { pass, .. }) => self.with_cleaner(|cleaner, cx| match state {
+                Ok(state) => cleaner.on_state_read(cx, pass, state),
+                Err(_) => cleaner.on_piece_read(cx, pass, None),
             }),
             Some(ReadFor::Scrubber(_)) => self.scrubbed(Scrubbed::Finished),
             Some(ReadFor::BaseOfState(damaged)) => self.begin_rebuild(*damaged, state.ok().and_then(Archived::at)),
-            _ => self.with_archiver(|archiver, cx| archiver.on_base_state_read(cx, token, state)),
+            Some(ReadFor::Archiver { job, .. }) => {
+                self.with_archiver(|archiver, cx| archiver.on_base_state_read(cx, job, state))
+            }
+            _ => unreachable!("nobody else reads state records"),
         }
     }
 
-    pub(super) fn on_state_damaged(&mut self, damaged: DamagedState) {
+    pub fn on_state_damaged(&mut self, damaged: DamagedState) {
         let group = damaged.group;
         let previous = self.archive.files(group).iter().rfind(|it| it.first < damaged.first && !it.is_compacted());
         if let Some(previous) = previous {
@@ -53,12 +57,7 @@ impl Replicas {
         self.continue_rebuild(damaged, rebuilt);
     }
 
-    pub(super) fn on_entries_of_state(
-        &mut self,
-        damaged: DamagedState,
-        rebuild: StateRebuild,
-        entries: Option<Vec<Entry>>,
-    ) {
+    pub fn on_entries_of_state(&mut self, damaged: DamagedState, rebuild: StateRebuild, entries: Option<Vec<Entry>>) {
         let is_whole = |entries: &Vec<Entry>| {
             let is_compacted =
                 |first: &Entry| self.partition(damaged.group).is_none_or(|it| it.is_compacted(first.index));

@@ -9,7 +9,7 @@ use base::GroupId;
 const ENTRY_BYTES: u64 = 384;
 
 #[derive(Default)]
-pub(super) struct CacheBudget {
+pub struct CacheBudget {
     /// The group, index and bytes of each entry, in the order in which they were applied.
     entries: VecDeque<(GroupId, u64, u64)>,
     total: u64,

@@ -24,7 +24,7 @@ struct Snapshot {
     meta: SnapshotMeta,
     #[n(1)]
     partition: PartitionSnapshot,
-    /// See [`super::Group::basis`].
+    /// See [`crate::replicas::Group::basis`].
     #[n(2)]
     basis: u64,
     /// If it stands on compacted records, which the replica needs as well.

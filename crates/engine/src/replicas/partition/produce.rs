@@ -6,16 +6,17 @@ use base::simulation::{Mark, Plant, mark, mark_if, planted};
 use base::{ErrorCode, GroupId, Now, Wall};
 use coordinator::Marker;
 use journal::ReadError;
-use multiraft::{Proposal, ProposeError, Proposed, Role};
+use multiraft::{Proposal, ProposeError, Proposed};
 use stream::{ActiveProducer, Partition, StageError};
 use wire::{Entry, EntryKind};
 
-use super::Replicas;
-use super::group::{Awaited, Group, PendingProduce, Retry, Waiter};
-use super::journal_io::ReadFor;
+use super::Retry;
 use crate::errors::{busy, error};
 use crate::limits::LOG_READS_FOR_OTHERS_MAX;
 use crate::origin::Origin;
+use crate::replicas::Replicas;
+use crate::replicas::group::{Awaited, PendingProduce, Waiter};
+use crate::replicas::reads::ReadFor;
 use crate::{Acks, Produce, ReadLog, Reply, RequestError};
 
 /// The reason why a partition did not take records. Nothing has changed.
@@ -67,8 +68,7 @@ impl Replicas {
                     let events = self.metadata.topics.get(metadata::EVENTS_TOPIC);
                     events.is_some_and(|topic| topic.partitions.contains(&group))
                 });
-                replica.repeats.push(Retry { produce: PendingProduce { origin, base_offset }, last_offset });
-                self.settle_repeats(group);
+                self.await_original(group, Retry { produce: PendingProduce { origin, base_offset }, last_offset });
                 return Ok(());
             }
             Err(StageError::Unverified { producer_id, epoch }) => {
@@ -131,8 +131,7 @@ impl Replicas {
         let staged = match partition.stage_marker(marker, now.wall) {
             Ok(staged) => staged,
             Err(StageError::Duplicate { base_offset, last_offset }) => {
-                replica.repeats.push(Retry { produce: PendingProduce { origin, base_offset }, last_offset });
-                self.settle_repeats(group);
+                self.await_original(group, Retry { produce: PendingProduce { origin, base_offset }, last_offset });
                 return Ok(());
             }
             Err(refused) => {
@@ -151,14 +150,6 @@ impl Replicas {
         Ok(())
     }
 
-    /// Registers a request that waits for a command which this node has proposed to `__meta`.
-    pub fn await_command(&mut self, origin: Origin, proposed: Proposed) {
-        if let Some(meta) = self.groups.get_mut(&GroupId::META) {
-            let what = Awaited::Command(origin);
-            meta.waiters.insert(proposed.index, Waiter { term: proposed.term, what });
-        }
-    }
-
     /// Makes later batches of the same idempotent producers wait until these are sent again.
     pub fn expect_retry(&mut self, produce: &Produce, wall: Wall) {
         if let Some(partition) = self.partition_state(produce.group) {
@@ -172,7 +163,7 @@ impl Replicas {
         assert!(last.index > replica.applied, "group {group}: a new proposal lies beyond the applied index");
         match acks {
             Acks::Leader if !planted(Plant::AcksOneBeforeDurable) => {
-                replica.unsynced.insert(last.index, produce);
+                replica.as_partition_mut().expect("it has taken records").unsynced.insert(last.index, produce);
             }
             Acks::All if !planted(Plant::AnsweredBeforeCommit) => {
                 replica.waiters.insert(last.index, Waiter { term: last.term, what: Awaited::Produced(produce) });
@@ -181,18 +172,30 @@ impl Replicas {
         }
     }
 
-    pub(super) fn answer_produced(&mut self, produce: PendingProduce) {
+    fn answer_produced(&mut self, produce: PendingProduce) {
         self.answer(produce.origin, Ok(Reply::Produced { base_offset: produce.base_offset, log_start_offset: 0 }));
+    }
+
+    /// Answers the requests with acks=1 whose entries are durable by now.
+    pub fn settle_unsynced(&mut self, group: GroupId, durable_index: u64) {
+        while let Some(oldest) = self.partition_mut(group).and_then(|partition| partition.unsynced.first_entry())
+            && *oldest.key() <= durable_index
+        {
+            let produce = oldest.remove();
+            self.answer_produced(produce);
+        }
+    }
+
+    fn await_original(&mut self, group: GroupId, retry: Retry) {
+        self.partition_mut(group).expect("it has recognized the retry").repeats.push(retry);
+        self.settle_repeats(group);
     }
 
     /// Answers the retries whose original is applied by now.
     pub fn settle_repeats(&mut self, group: GroupId) {
-        let Some(replica) = self.groups.get_mut(&group) else { return };
-        if replica.repeats.is_empty() {
-            return;
-        }
-        let Some(next_offset) = replica.partition().map(|partition| partition.next_offset()) else { return };
-        let applied: Vec<Retry> = replica.repeats.extract_if(.., |retry| retry.last_offset < next_offset).collect();
+        let Some(partition) = self.partition_mut(group) else { return };
+        let next_offset = partition.state.next_offset();
+        let applied: Vec<Retry> = partition.repeats.extract_if(.., |retry| retry.last_offset < next_offset).collect();
         for retry in applied {
             self.answer_produced(retry.produce);
         }
@@ -202,55 +205,17 @@ impl Replicas {
     /// Requests that wait for a majority keep waiting: their outcome usually shows a moment later, and a hand-over
     /// should fail nothing.
     pub fn fail_unsynced(&mut self, group: GroupId) {
-        let Some(replica) = self.groups.get_mut(&group) else { return };
-        let mut origins: Vec<_> =
-            std::mem::take(&mut replica.unsynced).into_values().map(|produce| produce.origin).collect();
-        origins.extend(std::mem::take(&mut replica.repeats).into_iter().map(|retry| retry.produce.origin));
-        for origin in origins {
+        for origin in self.take_unsynced(group) {
             mark(Mark::WaiterLostAtStepDown);
             let lost = error(ErrorCode::LeaderChanged, "the leader changed before the records were on disk");
             self.answer(origin, Err(lost));
         }
     }
 
-    /// Fails the waiting requests after a checkpoint has replaced the log. This node will never see their entries.
-    pub(super) fn fail_replaced(&mut self, group: GroupId) {
-        let why = "the leader changed, and this node cannot tell whether the request was carried out";
-        self.fail_waiting(group, Mark::WaiterLostToSnapshot, why);
-    }
-
-    /// While the disk is stuck, fails the waiting requests of groups that this node no longer leads. It cannot learn
-    /// their outcome until the disk responds, but the new leader knows it.
-    pub fn fail_led_elsewhere(&mut self) {
-        if planted(Plant::StuckWaitersKept) {
-            return;
-        }
-        let waited_for = |group: &Group| group.role != Role::Leader && !group.waiters.is_empty();
-        let groups = self.groups.iter().filter(|(_, group)| waited_for(group));
-        for group in groups.map(|(id, _)| *id).collect::<Vec<_>>() {
-            let why = "the leader changed, and this node's disk does not respond: it cannot tell whether the \
-                 request was carried out";
-            self.fail_waiting(group, Mark::WaiterLostToStuckDisk, why);
-        }
-    }
-
-    /// Tells all requests that wait for entries of a group that their outcome is unknown here.
-    fn fail_waiting(&mut self, group: GroupId, reached: Mark, why: &str) {
-        let waiters = self.groups.get_mut(&group).map(|g| std::mem::take(&mut g.waiters)).unwrap_or_default();
-        for waiter in waiters.into_values() {
-            mark(reached);
-            self.answer(waiter.what.origin(), Err(error(ErrorCode::LeaderChanged, why)));
-        }
-    }
-
-    /// Fails all requests that wait for a group which is being removed.
-    pub(super) fn abandon(&mut self, group: Group, reason: &str) {
-        let mut origins: Vec<_> = group.unsynced.into_values().map(|produce| produce.origin).collect();
-        origins.extend(group.repeats.into_iter().map(|retry| retry.produce.origin));
-        origins.extend(group.waiters.into_values().map(|waiter| waiter.what.origin()));
-        for origin in origins {
-            self.answer(origin, Err(error(ErrorCode::NotFound, reason)));
-        }
+    pub fn take_unsynced(&mut self, group: GroupId) -> Vec<Origin> {
+        let Some(partition) = self.partition_mut(group) else { return Vec::new() };
+        let repeats = partition.repeats.drain(..).map(|retry| retry.produce);
+        std::mem::take(&mut partition.unsynced).into_values().chain(repeats).map(|produce| produce.origin).collect()
     }
 
     /// Reads committed batches from this node's journal.
@@ -268,7 +233,7 @@ impl Replicas {
         self.read_entries(token, read.group, (read.low, high), read.seek, bytes_max);
     }
 
-    pub(super) fn consumer_read(&mut self, origin: Origin, result: Result<Vec<Entry>, ReadError>) {
+    pub fn consumer_read(&mut self, origin: Origin, result: Result<Vec<Entry>, ReadError>) {
         let outcome = match result {
             Ok(entries) => {
                 let batches: Vec<_> = entries.into_iter().filter(|e| e.kind == EntryKind::Batch).collect();

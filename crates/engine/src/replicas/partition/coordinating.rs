@@ -14,13 +14,13 @@ use coordinator::{
 };
 use stream::PartitionCommand;
 
-use super::{News, Replicas};
 use crate::errors::error;
 use crate::machines::coordinators::{
     ActiveCoordinator, Coordinating, CoordinatorAction, CoordinatorEvent, CoordinatorRequest, CoordinatorView,
     KnownTopics,
 };
 use crate::origin::Origin;
+use crate::replicas::{News, Replicas};
 use crate::{Reply, RequestError};
 
 /// Whether a client would be misled if a replaced leader said this. Heartbeats that change nothing are harmless, and must not keep
@@ -49,7 +49,7 @@ fn deletes(command: &PartitionCommand) -> bool {
 
 impl Replicas {
     /// Starts a coordinator if the partition that this node now leads is a coordinating one.
-    pub(super) fn begin_coordinating(&mut self, group: GroupId, term: u64, now: Now) {
+    pub fn begin_coordinating(&mut self, group: GroupId, term: u64, now: Now) {
         let record = self.metadata.partitions.get(&group);
         let Some(kind) = record.and_then(|record| record.coordinates) else { return };
         let seed = hash64(&[group.0, term, now.wall.0.cast_unsigned()]);
@@ -63,12 +63,12 @@ impl Replicas {
             proposed: BTreeMap::new(),
             confirmed: Ticket(0),
         }));
-        self.coordinated.insert(group);
+        self.partitions.coordinated.insert(group);
     }
 
     /// Ends the coordinator after a step-down. Waiting clients are told to ask another node.
-    pub(super) fn stop_coordinating(&mut self, group: GroupId) {
-        self.coordinated.remove(&group);
+    pub fn stop_coordinating(&mut self, group: GroupId) {
+        self.partitions.coordinated.remove(&group);
         let Some(coordinating) = self.partition_mut(group).and_then(|entry| entry.coordinating.take()) else {
             return;
         };
@@ -103,7 +103,7 @@ impl Replicas {
     }
 
     /// Tells the coordinator that the entry at `index` is applied, if the coordinator proposed it.
-    pub(super) fn coordinator_applied(&mut self, group: GroupId, index: u64, now: Now) {
+    pub fn coordinator_applied(&mut self, group: GroupId, index: u64, now: Now) {
         let coordinating = self.partition_mut(group).and_then(|entry| entry.coordinating.as_mut());
         if let Some(coordinating) = coordinating
             && let Some((token, ticket)) = coordinating.proposed.remove(&index)
@@ -119,7 +119,7 @@ impl Replicas {
             let coordinating = self.partition(*group).and_then(|entry| entry.coordinating.as_ref());
             coordinating.and_then(|it| it.coordinator.wake_at()).is_some_and(|at| at <= now.mono)
         };
-        for group in self.coordinated.iter().copied().filter(due).collect::<Vec<_>>() {
+        for group in self.partitions.coordinated.iter().copied().filter(due).collect::<Vec<_>>() {
             self.coordinate(group, now, CoordinatorEvent::Tick);
         }
     }

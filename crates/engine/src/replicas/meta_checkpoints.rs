@@ -7,47 +7,44 @@ use base::limits::{META_CHECKPOINT_BYTES, META_CHECKPOINT_KEEP_BYTES};
 use base::simulation::{Mark, Plant, mark, mark_if, planted};
 use base::{GroupId, Millis, Mono, Now};
 use bytes::Bytes;
-use journal::{Checkpoint, CheckpointPart};
+use journal::Checkpoint;
 use metadata::Metadata;
 use multiraft::ReplicaProgress;
 use wire::SnapshotMeta;
 
-use super::group::GroupStage;
-use super::journal_io::ReadFor;
 use super::{News, Replicas};
 use crate::node::directory::Peers;
 use crate::work::UnreadableState;
-use crate::{Effect, Work, Worked};
+use crate::{Effect, Work};
 
-/// Whoever asked for a part within this time is pulling still: longer than a puller waits for one.
+/// A node counts as pulling for so long after it has asked for a part. It would have asked again by then.
 const PULLING: Millis = Millis(2_000);
 /// The log may grow to so many times what makes a checkpoint due, while somebody needs the last one.
 const OVERDUE: u64 = 4;
 /// A single node spends at most this on the checkpoints that keep its archive salvageable.
 const SALVAGE_BYTES_PER_MS: u64 = 100;
 
-/// What is under way with checkpoints.
 #[derive(Default)]
 pub(crate) struct Checkpoints {
-    /// Bytes and entries applied since.
+    /// So many bytes and entries were applied since the last checkpoint.
     bytes: u64,
     entries: u64,
     /// Sizes of the last entries applied, as many as are retained behind a checkpoint.
     recent: VecDeque<u64>,
     recent_bytes: u64,
-    /// Bytes of the last one.
+    /// The last checkpoint has so many bytes.
     size: u64,
-    /// The one whose state is being encoded, and the first entry that is retained behind it.
+    /// The checkpoint whose state is being encoded, and the first entry that is retained behind it.
     encoding: Option<(SnapshotMeta, u64)>,
-    /// The one that is being written.
+    /// The checkpoint that is being written.
     writing: Option<(SnapshotMeta, u64)>,
-    /// Our own, which is being decoded at the start: its index and bytes.
+    /// The index and size of this node's checkpoint, while it is decoded at the start.
     loading: Option<(u64, u64)>,
-    /// When somebody last asked for a part of the one that is there.
+    /// Another node last asked for a part of the checkpoint at this time.
     served: Option<Mono>,
     /// The state is being encoded only to know its size: nothing is written, and the last one stays.
     only_measured: bool,
-    /// One from another node, which is durable and being decoded: what it covers, and its bytes.
+    /// A checkpoint from another node, which is durable and being decoded: what it covers, and its bytes.
     installing: Option<(SnapshotMeta, u64)>,
     /// The last checkpoint or an entry is damaged, so the next one must not wait, and retains no entry.
     is_requested: bool,
@@ -74,13 +71,13 @@ impl Checkpoints {
         self.is_requested = self.encoding.is_none() && self.writing.is_none();
     }
 
-    /// One from another node takes the place of our own.
+    /// A checkpoint from another node takes the place of our own.
     pub fn superseded(&mut self) {
         mark_if(Mark::CheckpointSuperseded, || self.writing.is_some());
         (self.encoding, self.writing) = (None, None);
     }
 
-    /// Whether one from another node is about to be put into force.
+    /// Whether a checkpoint from another node is about to be put into force.
     pub fn decodes(&self) -> bool {
         self.installing.is_some()
     }
@@ -103,7 +100,7 @@ impl Checkpoints {
         self.writing.take_if(|(meta, _)| meta.index == index)
     }
 
-    /// Somebody pulls the last one.
+    /// Another node has asked for a part of the checkpoint.
     pub fn served(&mut self, now: Mono) {
         self.served = Some(now);
     }
@@ -189,7 +186,7 @@ impl Replicas {
             .then_some(keep_from)
     }
 
-    /// Somebody pulls it, or is there and has still to continue behind it.
+    /// Whether a follower pulls the last checkpoint, or still needs the entries behind it.
     fn checkpoint_is_needed(&self, missing: Option<u64>, now: Mono) -> bool {
         let pulling = self.checkpoints.served.is_some_and(|at| now.since(at) < PULLING);
         let keep_from = self.checkpoints.keep_from(self.metadata.applied);
@@ -205,18 +202,8 @@ impl Replicas {
         status.progress.iter().filter(reachable).map(|of| of.matched + 1).min()
     }
 
-    pub fn worked(&mut self, worked: Worked, now: Now) {
-        match worked {
-            Worked::Encoded { index, bytes } => self.encoded(index, bytes),
-            Worked::Cleaned { token, piece } => {
-                self.with_cleaner(|cleaner, cx| cleaner.on_piece_cleaned(cx, token, piece))
-            }
-            Worked::Decoded { index, state } => self.decoded(index, state, now),
-        }
-    }
-
-    /// The state of a checkpoint of our own is there: it is written.
-    fn encoded(&mut self, index: u64, state: Bytes) {
+    /// Writes the encoded tables as a checkpoint.
+    pub(super) fn encoded(&mut self, index: u64, state: Bytes) {
         let Some((meta, keep_from)) = self.checkpoints.encoding.take_if(|(meta, _)| meta.index == index) else {
             mark(Mark::EncodedInVain);
             return; // One from a leader is being installed meanwhile.
@@ -249,26 +236,8 @@ impl Replicas {
         self.journal.checkpoint(checkpoint);
     }
 
-    /// A checkpoint is durable: a birth, one of our own, or an installed one.
-    pub(super) fn checkpoint_done(&mut self, group: GroupId, index: u64, now: Now) {
-        mark_if(Mark::CheckpointEndedAfterRemoval, || !self.groups.contains_key(&group));
-        let Some(entry) = self.groups.get(&group) else { return };
-        if let GroupStage::Birth(birth) = &entry.stage {
-            if birth.meta.index == index {
-                self.on_first_checkpoint_durable(group, now);
-            }
-            return;
-        }
-        let machine = entry.machine.kind();
-        match self.installed(group, index) {
-            Some((meta, snapshot)) => machine.finish_install(self, group, meta, snapshot),
-            None => machine.on_checkpoint_durable(self, group, index),
-        }
-    }
-
-    /// The state of the checkpoint that was loaded at the start is there, or that of an installed one, which is durable: state
-    /// and log are replaced, together.
-    fn decoded(&mut self, index: u64, state: Result<Box<Metadata>, UnreadableState>, now: Now) {
+    /// Takes the tables from this node's own checkpoint at a start, or from a durable one that it has pulled.
+    pub(super) fn decoded(&mut self, index: u64, state: Result<Box<Metadata>, UnreadableState>, now: Now) {
         if let Some((_, bytes)) = self.checkpoints.loading.take_if(|(of, _)| *of == index) {
             return self.checkpoint_loaded(bytes, state, now);
         }
@@ -301,26 +270,48 @@ impl Replicas {
         self.tell(News::MetaAdvanced);
     }
 
-    // ---- Loading our own, at recovery ----
-
-    pub(super) fn load_checkpoint(&mut self, group: GroupId, total: u64) {
-        // All of it at once: a buffer that grows moves what it holds, again and again.
-        self.load_next(group, Vec::with_capacity(usize::try_from(total).unwrap_or_default()));
+    /// Begins the replay behind this node's own checkpoint.
+    fn checkpoint_loaded(&mut self, bytes: u64, state: Result<Box<Metadata>, UnreadableState>, now: Now) {
+        match state {
+            Ok(metadata) => {
+                self.budget.replaced(bytes);
+                if self.replace_metadata(*metadata) {
+                    self.replay_next(GroupId::META, now);
+                }
+            }
+            Err(error) => self.fatal(format!("the checkpoint of __meta cannot be read: {error}")),
+        }
     }
 
-    fn load_next(&mut self, group: GroupId, loaded: Vec<u8>) {
-        let offset = loaded.len() as u64;
-        let token = self.reads.begin(ReadFor::Load { group, loaded });
-        self.journal.read_checkpoint(token, group, offset, self.config.checkpoint_part_bytes);
+    /// Replaces the tables, and returns whether this node can continue with them.
+    pub(super) fn replace_metadata(&mut self, metadata: Metadata) -> bool {
+        let cluster = self.config.cluster;
+        if metadata.cluster != cluster {
+            self.fatal(format!(
+                "the journal belongs to cluster {}, but the data directory's cluster record names cluster {cluster}: the \
+                 two come from different nodes",
+                metadata.cluster
+            ));
+            return false;
+        }
+        if let Some(reason) = self.outdated(metadata.cluster_version) {
+            self.fatal(reason);
+            return false;
+        }
+        let members_before = self.metadata.nodes.clone();
+        self.metadata.replace(metadata);
+        self.tell(News::MetaReplaced { members_before });
+        true
     }
 
-    pub(super) fn load_part(&mut self, group: GroupId, mut loaded: Vec<u8>, part: &CheckpointPart, now: Now) {
-        loaded.extend_from_slice(&part.data);
-        if (loaded.len() as u64) < part.total && !part.data.is_empty() {
-            return self.load_next(group, loaded);
-        }
-        if let Some(machine) = self.machine(group) {
-            machine.load(self, group, loaded.into(), now);
-        }
+    /// Returns the reason if this node does not support that cluster version.
+    pub fn outdated(&self, active: base::ClusterVersion) -> Option<String> {
+        let versions = self.config.me.versions;
+        (!versions.contains(active)).then(|| {
+            format!(
+                "the cluster is at cluster version {active}, and this node supports {versions}: upgrade muster on \
+                 this node, or raise its --cluster-version-max. No data is lost"
+            )
+        })
     }
 }

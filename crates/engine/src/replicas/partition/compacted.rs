@@ -59,13 +59,13 @@ impl Compacted {
 }
 
 /// The greatest timestamp of records that may be compacted now.
-pub(super) fn timestamp_max(rules: &Compaction, wall: Wall) -> i64 {
+pub fn timestamp_max(rules: &Compaction, wall: Wall) -> i64 {
     if rules.lag_min_ms == 0 { i64::MAX } else { wall.0.saturating_sub_unsigned(rules.lag_min_ms) }
 }
 
 /// Whether dirty records, which are decided and come oldest first, are worth a compaction pass beside so many clean
 /// bytes.
-pub(super) fn is_due(rules: &Compaction, dirty: &[Span], clean_bytes: u64, segment_bytes: u64, wall: Wall) -> bool {
+pub fn is_due(rules: &Compaction, dirty: &[Span], clean_bytes: u64, segment_bytes: u64, wall: Wall) -> bool {
     let latest = timestamp_max(rules, wall);
     let Some(oldest) = dirty.first().map(|span| span.first_timestamp).filter(|it| *it <= latest) else { return false };
     let bytes: u64 = dirty.iter().take_while(|span| span.max_timestamp <= latest).map(|span| span.bytes).sum();

@@ -11,14 +11,14 @@ use stream::PartitionCommand;
 use stream::topic::{Compaction, Retention};
 use wire::EntryKind;
 
-use super::Replicas;
-use super::group::{Awaited, Waiter};
-use super::partition::PartitionReplica;
+use super::PartitionReplica;
 use super::spans::{Span, Spans};
 use crate::RequestError;
 use crate::errors::{error, too_many_writes};
 use crate::limits::PRODUCER_IDLE_MAX;
 use crate::origin::Origin;
+use crate::replicas::Replicas;
+use crate::replicas::group::{Awaited, Waiter};
 
 /// From this `retention.ms` on, the age of records is checked only ...
 const LONG_RETENTION: Millis = Millis(3_600_000);
@@ -48,12 +48,13 @@ impl RetentionClock {
 impl Replicas {
     /// Deletes what the settings of the topics do not keep, in the partitions that this node leads.
     pub fn drive_retention(&mut self, every: Millis, now: Now) {
-        if self.retention.next.is_some_and(|next| now.mono < next) || self.metadata.cluster_version < ClusterVersion::V3
+        if self.partitions.retention.next.is_some_and(|next| now.mono < next)
+            || self.metadata.cluster_version < ClusterVersion::V3
         {
             return;
         }
-        self.retention.next = Some(now.mono.plus(every));
-        self.retention.next_by_age.retain(|group, _| self.groups.contains_key(group));
+        self.partitions.retention.next = Some(now.mono.plus(every));
+        self.partitions.retention.next_by_age.retain(|group, _| self.groups.contains_key(group));
         self.limit_spans();
         self.forget_producers(now);
         let led = self.groups.iter().filter(|(_, entry)| entry.active);
@@ -62,7 +63,7 @@ impl Replicas {
         for (group, entry) in led {
             let Some(entry) = entry.as_partition() else { continue };
             let Some(config) = self.metadata.partition_config(*group) else { continue };
-            let retention = self.retention.due(*group, Retention::of(&config), now.mono);
+            let retention = self.partitions.retention.due(*group, Retention::of(&config), now.mono);
             let retention = Retention { ms: retention.ms.filter(|_| self.clocks.confirms(now)), ..retention };
             let start = first_retained(entry, &retention, now.wall, self.archive.files(*group));
             due.extend(start.map(|start| (*group, start)));
@@ -91,7 +92,7 @@ impl Replicas {
     }
 
     /// In such pieces records are deleted from the log of a partition.
-    pub(super) fn spans_of(&self, group: GroupId) -> Spans {
+    pub fn spans_of(&self, group: GroupId) -> Spans {
         let mut spans = Spans::default();
         spans.limit(self.config.segment_bytes / 64, span_time(&self.metadata, group));
         spans
@@ -141,7 +142,7 @@ impl Replicas {
     }
 
     /// Proposes a command to a partition that this node leads; the index of its entry.
-    pub(super) fn propose_command(
+    pub fn propose_command(
         &mut self,
         group: GroupId,
         command: &PartitionCommand,
