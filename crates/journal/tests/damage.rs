@@ -191,6 +191,34 @@ fn a_damaged_missing_or_shortened_checkpoint_is_refused() {
 }
 
 #[test]
+fn a_bad_sector_costs_only_the_entries_in_it() {
+    let (mut host, _) = small_log(4, 300);
+    let bad = host.disk.content(FileId::Wal(1)).unwrap().windows(300).position(|it| it == [4; 300]).unwrap() as u64;
+    let mut read_from = |low| {
+        host.journal.probe(1, GroupId(1), low, 5, 10_000);
+        host.collect();
+        while let Some(op) = host.pending.pop_front() {
+            let result = match op.kind {
+                DiskOpKind::Read { offset, len, .. } | DiskOpKind::ReadRecords { offset, len, .. }
+                    if (offset..offset + len as u64).contains(&bad) =>
+                {
+                    Err(journal::DiskError::BadSector("EIO".into()))
+                }
+                _ => host.disk.run(&op.kind, &mut host.random),
+            };
+            host.journal.complete(op.id, result);
+            host.collect();
+        }
+        match host.outputs.pop_back() {
+            Some(Output::Read { result: Ok(entries), .. }) => Ok(entries.iter().map(|entry| entry.index).collect()),
+            Some(Output::Read { result: Err(journal::ReadError::Record(record)), .. }) => Err(record.index),
+            other => panic!("{other:?}"),
+        }
+    };
+    assert_eq!([2, 4, 5].map(&mut read_from), [Ok(vec![2, 3]), Err(4), Ok(vec![5])]);
+}
+
+#[test]
 fn checkpoints_without_their_log_are_refused() {
     let (mut host, _) = with_checkpoint();
     host.disk.delete(FileId::Wal(1));
