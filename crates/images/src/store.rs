@@ -87,7 +87,10 @@ impl Store {
     /// # Errors
     /// If it cannot be read.
     pub fn is_sound(&self, digest: &str) -> Result<bool> {
-        Ok(digest_of(&self.path(digest)?)? == digest)
+        let path = self.path(digest)?;
+        // The page cache would hide damage on the disk. If it cannot be dropped, the check is still of use.
+        let _ = rustix::fs::fadvise(File::open(&path)?, 0, None, rustix::fs::Advice::DontNeed);
+        Ok(digest_of(&path)? == digest)
     }
 
     /// Removes a file. A hypervisor that has it open can still read it.

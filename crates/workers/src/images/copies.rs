@@ -137,7 +137,7 @@ impl Images {
         Err(Failure::new(ErrorCode::Unreachable, format!("no node that has it can send it ({})", reasons.join("; "))))
     }
 
-    async fn receive(&self, node: NodeId, image: &ImageRef) -> Result<()> {
+    pub(super) async fn receive(&self, node: NodeId, image: &ImageRef) -> Result<()> {
         let file = self.files.create_image(image.clone(), image.bytes).await?;
         let download = transfer::download_image(&self.context, &self.services, node, image).await?;
         transfer::write_file(file, download.blocks).await?;

@@ -1,6 +1,7 @@
 //! The image files of this host: names for new ones, copies on other nodes, and the removal of unused ones.
 
 mod copies;
+mod scrubber;
 mod upkeep;
 
 use std::sync::Arc;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::Millis;
 use base::simulation::{Plant, planted};
-use futures::future::join;
+use futures::future::join3;
 use metadata::ImageChores;
 
 use super::Images;
@@ -14,7 +14,7 @@ const LOOK_EVERY: Millis = Millis(1_000);
 const PAUSE_AFTER_FAILURE: Millis = Millis(10_000);
 
 impl Images {
-    /// There are two loops, because a copy may take minutes, or wait for the space that a removal frees.
+    /// The loops are separate, because a copy may take minutes, or wait for the space that a removal frees.
     pub(crate) async fn run(self: Arc<Self>) {
         let collect = async {
             loop {
@@ -31,7 +31,7 @@ impl Images {
                 self.context.sleep(if repaired { LOOK_EVERY } else { PAUSE_AFTER_FAILURE }).await;
             }
         };
-        join(collect, repair).await;
+        join3(collect, repair, self.scrub()).await;
     }
 
     async fn collect(&self) -> Result<()> {

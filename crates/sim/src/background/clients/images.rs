@@ -5,6 +5,7 @@ use metadata::{Command, ImageChange, Metadata};
 use workers::ports::BLOCK_BYTES;
 
 use super::Client;
+use crate::background::outside::Outside;
 use crate::background::twins::SparseFile;
 
 /// Begins the name of each VM with an image.
@@ -56,6 +57,7 @@ pub async fn run(client: Client) {
         client.pause(20, 400).await;
     }
 
+    client.eventually(crate::rot::REPAIRED, |outside| repairable_file(outside)).await;
     client.reach(|state| delete_vm(state).or_else(|| delete_name(state))).await;
     client
         .eventually("images that nobody uses are removed", |outside| {
@@ -66,6 +68,20 @@ pub async fn run(client: Client) {
             })
         })
         .await;
+}
+
+/// Names a damaged file of which a running node has a sound copy.
+fn repairable_file(outside: &Outside) -> Option<String> {
+    let running = super::running_members(outside);
+    let needed = outside.state.needed_images();
+    outside.images.damaged.iter().filter(|digest| needed.contains_key(digest.as_str())).find_map(|digest| {
+        let is_sound = |node| Some(outside.hosts.get(node)?.images.get(digest)?.digest() == *digest);
+        let damaged = running.iter().find(|node| is_sound(*node) == Some(false))?;
+        running
+            .iter()
+            .any(|node| is_sound(node) == Some(true))
+            .then(|| format!("node {damaged} has not repaired {digest}"))
+    })
 }
 
 async fn import(client: &Client, number: u64) {

@@ -51,6 +51,33 @@ fn copies_are_replaced_when_nodes_die_or_leave() {
     });
 }
 
+#[test]
+#[ignore = "part of make test-vms"]
+fn a_damaged_file_is_replaced_although_nobody_reads_it() {
+    Folder::scenario("image-scrub", |folder| {
+        let cluster = Cluster::start(folder, 2)?;
+        let shell = Shell::new(folder, &cluster.nodes[0]);
+        shell.run("mkdir app; touch app/file; muster image import app app")?;
+        let image = shell.image("app")?;
+        let files = [file(&cluster.nodes[0], &image)?, file(&cluster.nodes[1], &image)?];
+        let damage = |at: usize| format!("chmod u+w {0}; printf damage 1<> {0};", files[at].display());
+        let sound = std::fs::read(&files[0])?;
+        shell.run(&damage(0))?;
+        wait_until(PATIENCE, "it is repaired", || {
+            (std::fs::read(&files[0])? == sound).then_some(()).context("it is not")
+        })?;
+
+        shell.run(&(damage(0) + &damage(1)))?;
+        for node in &cluster.nodes {
+            wait_until(PATIENCE, "the loss is logged", || {
+                node.log().find("an image cannot be repaired").context("it is not")
+            })?;
+        }
+        ensure!(files.iter().all(|file| file.exists()), "a file was removed without a replacement");
+        Ok(())
+    });
+}
+
 /// A node that is alone cannot know what is needed: it may have missed an import.
 #[test]
 #[ignore = "part of make test-vms"]
