@@ -1,5 +1,7 @@
 //! Fills the disks of hosts and frees them again, as far as their health reports go.
 
+use std::collections::BTreeSet;
+
 use base::NodeId;
 
 use super::Client;
@@ -7,6 +9,9 @@ use crate::background::outside::Outside;
 use crate::check::background::alerts::{DISK, ONCE};
 
 pub async fn run(client: Client) {
+    if client.chance(40) {
+        keep_all_full(&client).await;
+    }
     while !client.is_closing() {
         let Some(node) = client.some_member() else {
             client.pause(50, 100).await;
@@ -33,6 +38,20 @@ pub async fn run(client: Client) {
     set_full(&client, node, false);
     client.eventually(ONCE, uncleared).await;
     client.count("alerts awaited");
+}
+
+/// Whichever node falls silent then has an alert, and still a full disk when it returns.
+async fn keep_all_full(client: &Client) {
+    let mut full = BTreeSet::new();
+    while !client.is_closing() {
+        if let Some(node) = client.some_member()
+            && full.insert(node)
+        {
+            set_full(client, node, true);
+        }
+        client.pause(100, 300).await;
+    }
+    full.into_iter().for_each(|node| set_full(client, node, false));
 }
 
 fn set_full(client: &Client, node: NodeId, is_full: bool) {
