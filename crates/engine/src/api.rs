@@ -36,6 +36,8 @@ pub struct CoreConfig {
     pub segment_bytes: u64,
     /// Which segments are kept instead of copied.
     pub density: crate::Density,
+    /// See [`journal::Journal::with_sector_bytes`].
+    pub sector_bytes: u64,
     /// Least election timeout; see [`base::limits::ELECTION_TIMEOUT_MIN`].
     pub election_timeout: base::Millis,
     pub heartbeat_interval: base::Millis,

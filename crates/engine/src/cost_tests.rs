@@ -14,6 +14,7 @@ fn founder() -> NodeCore {
     let config = CoreConfig {
         formation: Formation::Bootstrap,
         segment_bytes,
+        sector_bytes: journal::BLOCK_BYTES,
         density: Density::of(segment_bytes),
         ..crate::requests::tests::core().config
     };

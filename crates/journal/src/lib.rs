@@ -99,6 +99,7 @@ pub struct Journal {
     io: Io,
     phase: Phase,
     free_bytes: u64,
+    sector_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -120,7 +121,14 @@ impl Journal {
         let bytes = config.segment_bytes;
         let fits = (JournalConfig::SEGMENT_BYTES_MIN..1 << 32).contains(&bytes) && bytes.is_multiple_of(BLOCK_BYTES);
         assert!(fits, "segments of {bytes} bytes");
-        Journal { config, io: Io::default(), phase: Phase::New, free_bytes: u64::MAX }
+        Journal { config, io: Io::default(), phase: Phase::New, free_bytes: u64::MAX, sector_bytes: BLOCK_BYTES }
+    }
+
+    /// Lets no two writes of the WAL share a sector of this size. It must be called before recovery ends.
+    #[must_use]
+    pub fn with_sector_bytes(self, sector_bytes: u64) -> Self {
+        assert!(sector_bytes.is_power_of_two() && sector_bytes >= BLOCK_BYTES, "sectors of {sector_bytes} bytes");
+        Journal { sector_bytes, ..self }
     }
 
     /// Begins recovery. Ends with [`Output::Recovered`] or [`Output::Fatal`].
@@ -244,6 +252,7 @@ impl Journal {
         self.io.output(Output::Recovered(groups));
         let mut running = Running::begin(&self.config, found, &mut self.io);
         running.pool.free_bytes = self.free_bytes;
+        running.writer.align_to(self.sector_bytes, running.pool.has_spare());
         self.phase = Phase::Running(Box::new(running));
         Ok(())
     }

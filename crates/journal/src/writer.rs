@@ -2,10 +2,11 @@
 //!
 //! Frames may complete in any order; they count in the order they were written. A change of segments waits until every
 //! frame of the old one is durable, and the new one takes frames only once its header and states are. So whoever finds
-//! a segment's header knows that everything before it was durable, and at most [`limits::ROUNDS_IN_FLIGHT_MAX`] frames
+//! a segment's header knows that everything before it was durable, and at most [`limits::ROUNDS_IN_FLIGHT_MAX`] writes
 //! at the end of the last segment can be torn.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use base::simulation::{Mark, Plant, mark, mark_if, planted};
 use base::{GroupId, Millis, Mono, ReplicaId, limits};
@@ -144,6 +145,8 @@ pub(crate) struct End {
 #[derive(Debug)]
 pub(crate) struct Writer {
     segment_bytes: u64,
+    /// Each write ends at a multiple of this.
+    sector_bytes: u64,
     /// The format of the latest segment.
     format: u32,
     next_format: u32,
@@ -175,6 +178,7 @@ impl Writer {
         });
         Writer {
             segment_bytes,
+            sector_bytes: BLOCK_BYTES,
             format: end.format,
             next_format: end.format,
             segment,
@@ -190,6 +194,14 @@ impl Writer {
             idle_since: Mono(0),
             oldest_said: VecDeque::new(),
             oldest_marked: oldest,
+        }
+    }
+
+    /// A log that ends within a sector continues in a new segment. Without a spare it cannot, because only writes free space.
+    pub(crate) fn align_to(&mut self, sector_bytes: u64, has_spare: bool) {
+        self.sector_bytes = sector_bytes;
+        if has_spare && matches!(self.segment, Segment::Open(open) if !open.offset.is_multiple_of(sector_bytes)) {
+            self.close_segment();
         }
     }
 
@@ -266,7 +278,8 @@ impl Writer {
 
     /// Whether the latest frames were so large that filling a segment with zeros would cost more than it saves.
     pub(crate) fn has_large_frames(&self) -> bool {
-        self.recent_bytes / RECENT_FRAMES >= WAL_UNZEROED_FRAME_BYTES_MIN.min(self.segment_bytes / 16)
+        let padding = self.sector_bytes - BLOCK_BYTES;
+        self.recent_bytes / RECENT_FRAMES >= WAL_UNZEROED_FRAME_BYTES_MIN.min(self.segment_bytes / 16) + padding
     }
 
     /// Writes the header and the states of the next segment, whose file is there.
@@ -291,7 +304,7 @@ impl Writer {
             builder.push(about, &wire::encode(&state));
         }
         let oldest = table.oldest(self.sequence);
-        let frame = builder.finish(self.durable_lsn, oldest);
+        let frame = self.finish(builder, BLOCK_BYTES..self.segment_bytes, oldest);
         let end = BLOCK_BYTES + frame.bytes;
         if end + BLOCK_BYTES > self.segment_bytes {
             return Err(JournalError::Disk {
@@ -441,7 +454,7 @@ impl Writer {
         );
         // The table shows the durable state. Frames in flight can only make more segments obsolete.
         let oldest = table.oldest(open.sequence);
-        let Frame { mut data, bytes, last_lsn } = builder.finish(self.durable_lsn, oldest);
+        let Frame { mut data, bytes, last_lsn } = self.finish(builder, open.offset..open.bytes, oldest);
         self.next_lsn = last_lsn + 1;
         self.segment = Segment::Open(Open { offset: open.offset + bytes, fresh: false, ..open });
         let number = self.next_frame;
@@ -464,6 +477,20 @@ impl Writer {
         let sync = !planted(Plant::FramesNotSynced);
         let write = DiskOpKind::Write { file: FileId::Wal(open.sequence), offset: open.offset, data, sync };
         io.issue(write, Purpose::Frame(number));
+    }
+
+    /// Closes a frame that begins where the segment's `room` does. Recovery expects the next frame in the next block, so empty
+    /// frames fill the rest of a larger sector.
+    fn finish(&self, builder: FrameBuilder, room: Range<u64>, oldest: u64) -> Frame {
+        let mut frame = builder.finish(self.durable_lsn, oldest);
+        let end = (room.start + frame.bytes).next_multiple_of(self.sector_bytes).min(room.end);
+        while room.start + frame.bytes < end {
+            let empty = FrameBuilder::new(self.sequence, frame.last_lsn + 1).finish(self.durable_lsn, oldest);
+            frame.data.extend(empty.data);
+            frame.bytes += empty.bytes;
+            frame.last_lsn = empty.last_lsn;
+        }
+        frame
     }
 
     fn may_write(&self) -> bool {

@@ -403,3 +403,27 @@ fn damage_within_a_durable_batch_is_left_to_its_reader() {
         }
     }
 }
+
+#[test]
+fn writes_share_no_large_sector() {
+    const SECTOR: u64 = 16 << 10;
+    let mut unpadded = Host::started(8 * SECTOR);
+    unpadded.idle();
+    assert!(!unpadded.journal.room().is_multiple_of(SECTOR), "the log has to end within a sector");
+    let mut host = unpadded.crash(false);
+    host.journal = host.journal.with_sector_bytes(SECTOR);
+    host.recover().unwrap();
+    host.writes.clear();
+    host.birth(1, 1);
+    for index in 2..30 {
+        round(&mut host, index, index as usize * 777);
+        if index % 3 == 0 {
+            host.idle();
+        }
+    }
+    let of_wal: Vec<_> = host.writes.iter().filter(|(file, ..)| matches!(file, FileId::Wal(_))).collect();
+    assert!(of_wal.len() > 28 && of_wal.iter().all(|(_, offset, _)| offset % SECTOR == 0), "{of_wal:?}");
+    // A journal that knows nothing of these sectors reads the same log.
+    let sizes: Vec<_> = found(host.disk).unwrap()[0].1.iter().map(|entry| entry.data.len()).collect();
+    assert_eq!(sizes, Vec::from_iter((2..30).map(|index| index * 777)));
+}

@@ -280,6 +280,7 @@ impl SimNode {
             seed: hash64(&[seed, 5, self.ix as u64, self.boot]),
             // So small that runs recycle segments, truncate logs and install snapshots.
             segment_bytes: segment_bytes(seed),
+            sector_bytes: journal::BLOCK_BYTES * if seed % 4 == 3 && segment_bytes(seed) >= 128 << 10 { 2 } else { 1 },
             density: density(hash64(&[seed, 8, self.ix as u64])),
             checkpoint_entries: 10 + sizes / 3 % 60,
             checkpoint_keep_entries: sizes / 180 % 20,

@@ -204,7 +204,8 @@ impl Replicas {
             election_ticks: ticks(config.election_timeout),
         });
         Replicas {
-            journal: Journal::new(JournalConfig { segment_bytes: config.segment_bytes }),
+            journal: Journal::new(JournalConfig { segment_bytes: config.segment_bytes })
+                .with_sector_bytes(config.sector_bytes),
             archive: Archive::default(),
             upkeep: Upkeep::default(),
             raft,

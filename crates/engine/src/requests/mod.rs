@@ -682,6 +682,7 @@ pub(super) mod tests {
             incarnation: Incarnation(1),
             seed: 1,
             segment_bytes: 1 << 20,
+            sector_bytes: journal::BLOCK_BYTES,
             density: crate::Density::of(1 << 20),
             election_timeout: Millis(1_000),
             heartbeat_interval: Millis(150),

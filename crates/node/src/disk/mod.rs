@@ -28,7 +28,7 @@ use tokio::sync::mpsc;
 pub(crate) use self::copy_on_write::{BTRFS, is_btrfs};
 pub(crate) use self::files::Files;
 pub(crate) use self::late_writes::wait_for_late_writes;
-pub(crate) use self::sectors::large_sector_warning;
+pub(crate) use self::sectors::{large_sector_warning, sector_bytes};
 use crate::error::NodeError;
 
 /// Threads for the log: a spare that is being made, one that is being removed, checkpoints and reads.

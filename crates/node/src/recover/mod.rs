@@ -166,6 +166,7 @@ mod tests {
             incarnation: Incarnation(1 + data.load().expect("readable").map_or(0, |record| record.recoveries())),
             seed: 1,
             segment_bytes: WAL_SEGMENT_BYTES,
+            sector_bytes: journal::BLOCK_BYTES,
             density: engine::Density::of(WAL_SEGMENT_BYTES),
             election_timeout: limits::ELECTION_TIMEOUT_MIN,
             heartbeat_interval: limits::HEARTBEAT_INTERVAL,

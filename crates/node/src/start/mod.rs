@@ -430,6 +430,7 @@ fn core_config(config: &Config, me: Member, record: &ClusterRecord) -> CoreConfi
         incarnation: record.incarnation,
         seed: record.seed,
         segment_bytes: WAL_SEGMENT_BYTES,
+        sector_bytes: crate::disk::sector_bytes(&config.data_dir),
         density: match crate::disk::is_btrfs(&config.data_dir) {
             true => engine::Density::never_pinning(WAL_SEGMENT_BYTES),
             false => engine::Density::of(WAL_SEGMENT_BYTES),

@@ -120,6 +120,7 @@ impl<'a> Cluster<'a> {
         let Some(drawn) = node.config(self.seed, Engines::ONE) else { return };
         let config = CoreConfig {
             segment_bytes: limits::WAL_SEGMENT_BYTES,
+            sector_bytes: journal::BLOCK_BYTES,
             density: Density::of(limits::WAL_SEGMENT_BYTES),
             checkpoint_entries: limits::META_CHECKPOINT_ENTRIES,
             checkpoint_keep_entries: limits::META_CHECKPOINT_KEEP_ENTRIES,

@@ -21,6 +21,7 @@ pub fn config(me: Member, formation: Formation, incarnation: u64) -> CoreConfig 
         incarnation: Incarnation(incarnation),
         seed: 1,
         segment_bytes: 1 << 20,
+        sector_bytes: journal::BLOCK_BYTES,
         density: engine::Density::of(1 << 20),
         election_timeout: limits::ELECTION_TIMEOUT_MIN,
         heartbeat_interval: limits::HEARTBEAT_INTERVAL,

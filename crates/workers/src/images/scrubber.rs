@@ -16,6 +16,8 @@ const LOOK_EVERY: Millis = Millis(4_000);
 const READ_RETRY: Retry = Retry::every(Millis(10_000)).for_at_most(Millis(60_000));
 /// The scrubber reads at most so much on average, unless the period would exceed its maximum.
 const BYTES_PER_MS: u64 = 256;
+/// A failed repair is tried again within this time.
+const RETRY_PERIOD: Millis = Millis(3_600_000);
 const PERIOD_MIN: Millis = Millis(1 << 13);
 /// This is about 37 hours.
 const PERIOD_MAX: Millis = Millis(1 << 27);
@@ -44,6 +46,7 @@ impl Images {
             let period = period_for(files.values().sum());
             let now = self.context.now().wall;
             for digest in files.into_keys() {
+                let period = if unrepaired.contains_key(&digest) { period.min(RETRY_PERIOD) } else { period };
                 let until = |time| moments(&digest, self.context.me(), period, time);
                 let has_new_source =
                     unrepaired.get(&digest).is_some_and(|tried| !self.sources(&digest).is_subset(tried));
