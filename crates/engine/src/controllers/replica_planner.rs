@@ -160,7 +160,7 @@ impl<'a> Additions<'a> {
             if let Some(node) = self.place(partition, plan.missing == 0) {
                 building += if begins { plan.missing.max(1) } else { 0 };
                 *self.load.entry(node).or_default() += 1;
-                let strangers: Vec<NodeId> = self.strangers(partition, node).collect();
+                let strangers: Vec<NodeId> = self.strangers(&self.holders(partition), node).collect();
                 self.new_partners.extend(strangers.into_iter().flat_map(|other| [(node, other), (other, node)]));
                 commands.push(Command::AddReplica { group: partition.group, node });
             }
@@ -186,18 +186,27 @@ impl<'a> Additions<'a> {
         partition.reassignment().is_some() && partition.replicas.iter().all(|replica| self.is_sound(replica))
     }
 
-    /// The nodes of the partition that would get `node` as a new partner.
-    fn strangers(&self, partition: &PartitionRecord, node: NodeId) -> impl Iterator<Item = NodeId> {
-        let others = partition.replicas.iter().filter(|replica| self.is_sound(replica)).map(|replica| replica.node);
-        others
-            .filter(move |other| !self.index.are_partners(*other, node) && !self.new_partners.contains(&(*other, node)))
+    /// The nodes that have a sound replica of the partition.
+    fn holders(&self, partition: &PartitionRecord) -> Vec<NodeId> {
+        partition.replicas.iter().filter(|replica| self.is_sound(replica)).map(|replica| replica.node).collect()
+    }
+
+    /// The holders that would get `node` as a new partner.
+    fn strangers(&self, holders: &[NodeId], node: NodeId) -> impl Iterator<Item = NodeId> {
+        let is_stranger = move |other: &NodeId| {
+            !self.index.are_partners(*other, node) && !self.new_partners.contains(&(*other, node))
+        };
+        holders.iter().copied().filter(is_stranger)
     }
 
     /// Where the partition's next replica is made, if it is to get one: on a successor; in the failure domain with the fewest
     /// of the partition's; in a large cluster where that makes the fewest new partners; on the node with the fewest replicas.
     fn place(&self, partition: &PartitionRecord, is_complete: bool) -> Option<NodeId> {
         let tables = self.tables;
-        let crowd = |domain: Domain<'_>| tables.replicas_in(partition, domain);
+        // Every node is compared with the holders, so they are looked up only once.
+        let holders = self.holders(partition);
+        let domains: Vec<_> = holders.iter().map(|node| tables.domain_of(*node)).collect();
+        let crowd = |domain: Domain<'_>| domains.iter().filter(|other| **other == domain).count();
         if is_complete {
             let most = partition.replicas.iter().map(|r| crowd(tables.domain_of(r.node))).max().unwrap_or(0);
             if most < 2 || self.domains.iter().all(|domain| most < crowd(*domain) + 2) {
@@ -210,7 +219,7 @@ impl<'a> Additions<'a> {
         let successors: Vec<NodeId> = replaced.filter(|_| !planted(Plant::SuccessorsIgnored)).collect();
         let is_large = tables.is_large();
         let rank = |(node, count): &(&NodeId, &usize)| {
-            let scatter = is_large.then(|| self.scatter(partition, **node));
+            let scatter = is_large.then(|| self.scatter(&holders, **node));
             (!successors.contains(node), crowd(tables.domain_of(**node)), scatter, **count, **node)
         };
         let best = self.load.iter().filter(|(node, _)| fits(**node)).min_by_key(rank).map(|(node, _)| *node);
@@ -220,11 +229,12 @@ impl<'a> Additions<'a> {
     }
 
     /// Nothing if the node is in the partition's copyset already, and otherwise how many partners it would have.
-    fn scatter(&self, partition: &PartitionRecord, node: NodeId) -> usize {
-        if self.strangers(partition, node).next().is_none() {
+    fn scatter(&self, holders: &[NodeId], node: NodeId) -> usize {
+        let strangers = self.strangers(holders, node).count();
+        if strangers == 0 {
             return 0;
         }
         let new = self.new_partners.range((node, NodeId(0))..=(node, NodeId(u64::MAX))).count();
-        self.index.partner_count(node) + new + self.strangers(partition, node).count()
+        self.index.partner_count(node) + new + strangers
     }
 }
