@@ -235,13 +235,14 @@ plants:
 
 ## make test-scale   30 and 100 real nodes, 512 simulated ones, and an upgrade of 15; NODES="30" for other real sizes
 # No query runs, so this takes a release build without the query engine, which takes longest to build.
+# All simulated nodes share one heap. The allocator collects it less often, because each time adds 10 ms to some node's turn.
 RELEASE := $(call binary,release)
 .PHONY: test-scale
 test-scale: test-programs
 	$(CARGO) build --release -p muster -p sim --bin muster --bin muster-sim
 	failed=0; MUSTER_BIN=$(RELEASE) $(RUN_TESTS) --suite scale -p testkit || failed=1; \
 		MUSTER_BIN=$(RELEASE) $(CARGO) run -p testkit --example scale -- $(NODES) || failed=1; \
-		$(RELEASE)-sim scale --nodes 512 && exit $$failed
+		MIMALLOC_GENERIC_COLLECT=1000000 $(RELEASE)-sim scale --nodes 512 && exit $$failed
 
 ## make soak-sim   the simulator over SOAK_SEEDS seeds (10000) of 60 virtual seconds, half on 3 nodes, half on 5
 SOAK_SEED ?= 1
