@@ -353,6 +353,10 @@ impl World {
         for view in status.groups.into_iter().filter(|view| view.role != "recovering") {
             let verdict = self.checks.elections.came_back(view.group, view.replica, view.term);
             self.check("terms survive a restart", verdict);
+            if let Some(raft) = self.nodes[node].core.as_ref().and_then(|core| core.raft_status(view.group)) {
+                let verdict = self.checks.elections.remembers_vote(&raft);
+                self.check("one vote per term", verdict);
+            }
         }
     }
 

@@ -321,7 +321,10 @@ impl SimConfig {
         let compaction = matches!(mistake, Mistake::Code(plant) if OF_COMPACTION.contains(&plant));
         // Whatever clients do is written down in `muster.events`, the group that everybody has.
         let clients = match mistake {
-            Mistake::Code(Plant::MembersCommitNotSaved) => Some(0),
+            Mistake::Code(Plant::MembersCommitNotSaved | Plant::MembersNotTold) => Some(0),
+            // These need many seeds, which few clients make cheap.
+            Mistake::Code(Plant::UncertainNotRewritten) => Some(1),
+            Mistake::Code(Plant::UnknownReplicaRemoved) => Some(2),
             _ if compaction => Some(0),
             // Some must read through one node at the same time.
             Mistake::Code(Plant::ReadsShareAnOlderForward) => Some(24),
@@ -396,9 +399,11 @@ fn faults_that_show(mistake: Mistake) -> FaultSet {
         Mistake::Code(Plant::LearnersPromotedAtOnce) => some(&[Fault::Leave, Fault::Destroy, Fault::Partition]),
         // Somebody must come for whoever goes.
         Mistake::Code(Plant::VotersDroppedFirst | Plant::SuccessorsIgnored) => some(&[Fault::Replace]),
-        Mistake::Code(Plant::UnknownReplicaRemoved | Plant::StaleTablesActedOn) => {
-            some(&[Fault::Crash, Fault::Moment, Fault::Partition])
-        }
+        // A killed process must leave a write in the page cache, and the power must fail after the next start.
+        Mistake::Code(Plant::UncertainNotRewritten) => some(&[Fault::Kill, Fault::PowerLoss, Fault::StuckDisk]),
+        // A node must start with tables that are older than its replicas.
+        Mistake::Code(Plant::UnknownReplicaRemoved) => some(&[Fault::Kill, Fault::PowerLoss, Fault::SlowDisk]),
+        Mistake::Code(Plant::StaleTablesActedOn) => some(&[Fault::Crash, Fault::Moment, Fault::Partition]),
         Mistake::Code(Plant::VersionNotAwaited | Plant::CommandsNotGated) => some(&[Fault::Upgrade, Fault::Kill]),
         // A leader refuses entries while it hands over.
         Mistake::Code(Plant::RefusedMarkerCounts) => some(&[Fault::Transfer]),

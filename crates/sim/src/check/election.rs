@@ -142,6 +142,20 @@ impl Elections {
         }
     }
 
+    /// A replica that has forgotten its vote could vote again, although it seldom gets the chance.
+    ///
+    /// # Errors
+    /// If it has sent another vote in its term.
+    pub fn remembers_vote(&self, status: &multiraft::GroupStatus) -> Result<(), String> {
+        let multiraft::GroupStatus { group, replica, term, vote, .. } = *status;
+        match self.votes.get(&(group, replica, term)) {
+            Some(sent) if *sent != vote => {
+                Err(format!("replica {replica} of group {group} has forgotten its vote for {sent} in term {term}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn spoke(&mut self, group: GroupId, replica: ReplicaId, term: u64) {
         let spoken = self.spoken.entry((group, replica)).or_default();
         *spoken = term.max(*spoken);
