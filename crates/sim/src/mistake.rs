@@ -327,7 +327,7 @@ impl SimConfig {
             Mistake::Code(Plant::UnknownReplicaRemoved) => Some(2),
             _ if compaction => Some(0),
             // Some must read through one node at the same time.
-            Mistake::Code(Plant::ReadsShareAnOlderForward) => Some(24),
+            Mistake::Code(Plant::ReadsShareAnOlderForward | Plant::ReadsShareAnOlderRound) => Some(24),
             _ if transactions => Some(0),
             _ => None,
         };
@@ -351,7 +351,7 @@ fn faults_that_show(mistake: Mistake) -> FaultSet {
     match mistake {
         Mistake::Seam(Seam::RaisedTerms) => FaultSet::none(),
         // What is on its way must take its time.
-        Mistake::Code(Plant::ReadsShareAnOlderForward) => some(&[Fault::Delay]),
+        Mistake::Code(Plant::ReadsShareAnOlderForward | Plant::ReadsShareAnOlderRound) => some(&[Fault::Delay]),
         // Nothing is lost: that answers do not fit each other is all that shows it.
         Mistake::Code(Plant::CommandsAnsweredBeforeCommit | Plant::ReadsNotShown) => FaultSet::none(),
         // A write must be under way at the kill, and what it overwrites must be read after the next one.
