@@ -25,6 +25,8 @@ pub enum FileId {
     Checkpoint { group: GroupId, index: u64 },
     /// A checkpoint that is being written; renamed when it is whole and synced, removed at start.
     CheckpointTemporary { group: GroupId, index: u64 },
+    /// A second file with the bytes of a checkpoint. Since cluster version 5.
+    Duplicate { group: GroupId, index: u64 },
     /// Old entries of a partition, from `first` on: the archive's, which the journal leaves alone.
     Archive { group: GroupId, replica: ReplicaId, first: u64 },
     /// An archive file that is being written.
@@ -43,6 +45,13 @@ impl FileId {
     /// The file that says how far the log has been durable. Older releases leave it alone.
     pub const WITNESS: FileId = FileId::Witness(1);
 
+    /// The duplicate of a checkpoint, whether it exists or not.
+    #[must_use]
+    pub fn duplicate(self) -> Option<FileId> {
+        let FileId::Checkpoint { group, index } = self else { return None };
+        Some(FileId::Duplicate { group, index })
+    }
+
     /// The file's name in the folder.
     #[must_use]
     pub fn name(&self) -> String {
@@ -54,6 +63,7 @@ impl FileId {
             FileId::Spare(number) => format!("spare-{number:020}"),
             FileId::Checkpoint { group, index } => format!("checkpoint-{group}-{index}"),
             FileId::CheckpointTemporary { group, index } => format!("checkpoint-{group}-{index}.tmp"),
+            FileId::Duplicate { group, index } => format!("duplicate-{group}-{index}"),
             FileId::Archive { group, replica, first } => format!("archive-{group}-{replica}-{first}"),
             FileId::ArchiveTemporary { group, replica, first } => format!("archive-{group}-{replica}-{first}.tmp"),
             FileId::Compacted { group, replica, number } => format!("compacted-{group}-{replica}-{number}"),
@@ -70,10 +80,11 @@ impl FileId {
             "end" => FileId::Witness(rest.parse().ok()?),
             "scrub" => FileId::Bookmark(rest.parse().ok()?),
             "spare" => FileId::Spare(rest.parse().ok()?),
-            "checkpoint" => {
+            "checkpoint" | "duplicate" => {
                 let (group, index) = rest.split_once('-')?;
                 let group = GroupId(group.parse().ok()?);
                 match index.strip_suffix(".tmp") {
+                    _ if kind == "duplicate" => FileId::Duplicate { group, index: index.parse().ok()? },
                     Some(index) => FileId::CheckpointTemporary { group, index: index.parse().ok()? },
                     None => FileId::Checkpoint { group, index: index.parse().ok()? },
                 }
@@ -407,6 +418,7 @@ mod tests {
             FileId::WITNESS,
             FileId::Spare(u64::MAX),
             FileId::Checkpoint { group, index: 3 },
+            FileId::Duplicate { group, index: 3 },
             FileId::CheckpointTemporary { group, index: 3 },
             FileId::Compacted { group, replica: ReplicaId(2), number: 3 },
             FileId::Archive { group, replica: ReplicaId(2), first: 3 },

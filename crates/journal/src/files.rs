@@ -4,7 +4,7 @@
 //! removed once that record is durable. One file is written at a time, in pieces, so that a large state never crowds
 //! out small writes.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use base::simulation::{Mark, Plant, mark, mark_if, planted};
 use base::{GroupId, limits};
@@ -51,9 +51,15 @@ pub(crate) struct CheckpointFiles {
     /// Files that nothing refers to any more; `true` while being removed.
     doomed: BTreeMap<FileId, bool>,
     readers: BTreeMap<FileId, usize>,
+    /// The duplicates that exist or are being written.
+    pub duplicates: BTreeSet<FileId>,
 }
 
 impl CheckpointFiles {
+    pub(crate) fn new(duplicates: BTreeSet<FileId>) -> Self {
+        CheckpointFiles { duplicates, ..Self::default() }
+    }
+
     /// A checkpoint with a state was queued.
     pub(crate) fn write(&mut self, order: u64, group: GroupId, (index, state): (u64, Bytes), barrier: bool) {
         self.jobs.push_back(Job { order, group, index, state, barrier, step: Step::Waiting });
@@ -103,6 +109,17 @@ impl CheckpointFiles {
     pub(crate) fn doom(&mut self, file: FileId) {
         mark_if(Mark::CheckpointReplacedWhileRead, || self.readers.contains_key(&file));
         self.doomed.entry(file).or_insert(false);
+        self.doom_duplicate_of(file);
+    }
+
+    pub(crate) fn doom_duplicate_of(&mut self, file: FileId) {
+        if let Some(duplicate) = file.duplicate().filter(|it| self.duplicates.remove(it)) {
+            self.doomed.insert(duplicate, false);
+        }
+    }
+
+    pub(crate) fn is_doomed(&self, file: FileId) -> bool {
+        self.doomed.contains_key(&file)
     }
 
     /// A read of the file begins.

@@ -36,6 +36,8 @@ pub(crate) enum Purpose {
     SpareRecycle(u64),
     /// The active checkpoint file's next step.
     CheckpointFile,
+    /// The next step of the duplicator.
+    Duplicate,
     RemoveFile(FileId),
     /// A stretch of a segment for a read of entries.
     Entries(crate::reader::Stretch),
@@ -48,11 +50,12 @@ pub(crate) enum Purpose {
 
 impl Purpose {
     /// Whether a failure is reported as damage, and does not stop the journal.
-    fn may_fail(&self) -> bool {
+    fn may_fail(&self, error: &DiskError) -> bool {
         match self {
             Purpose::Entries(stretch) => stretch.may_fail,
             Purpose::CheckpointPart(part) => part.may_fail,
-            Purpose::Frames(_) | Purpose::Uncache => true,
+            Purpose::Recovery(crate::recovery::DiskRequest::Checkpoint) => matches!(error, DiskError::BadSector(_)),
+            Purpose::Frames(_) | Purpose::Uncache | Purpose::Duplicate => true,
             _ => false,
         }
     }
@@ -124,7 +127,7 @@ impl Io {
             {
                 Ok(Some((op.purpose, DiskDone::Done)))
             }
-            Err(_) if op.purpose.may_fail() => Ok(Some((op.purpose, DiskDone::Data(bytes::Bytes::new())))),
+            Err(error) if op.purpose.may_fail(&error) => Ok(Some((op.purpose, DiskDone::Data(bytes::Bytes::new())))),
             Err(DiskError::Io(reason) | DiskError::Exhausted(reason) | DiskError::BadSector(reason)) => {
                 Err(failed(reason))
             }

@@ -53,7 +53,9 @@
 
 mod api;
 mod check;
+mod checkpoint_check;
 mod contents;
+mod duplicator;
 mod files;
 mod framing;
 mod index;
@@ -383,6 +385,19 @@ impl Journal {
         if let Phase::Running(running) = &mut self.phase {
             running.writer.use_format(format);
         }
+    }
+
+    /// Keeps a duplicate of each checkpoint from now on. Older releases would never remove those files.
+    pub fn duplicate_checkpoints(&mut self) {
+        if let Phase::Running(running) = &mut self.phase {
+            running.duplicator.is_enabled = true;
+        }
+    }
+
+    /// The damage that recovery found in checkpoints, and repaired from their duplicates.
+    #[must_use]
+    pub fn repaired_at_start(&self) -> &[JournalError] {
+        self.running().map_or(&[], |running| &running.repaired)
     }
 
     /// Closes the open segment early if it has an older format and a spare is ready.

@@ -14,13 +14,12 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use base::simulation::{Mark, Plant, mark, mark_if, planted};
-use base::{GroupId, limits};
 use bytes::Bytes;
-use crc32c::{crc32c, crc32c_append};
 use wire::HardState;
 use wire::journal::{CheckpointPosition, ReplicaState};
 
 use crate::api::{DiskDone, DiskOpKind, FileId, JournalConfig, JournalError, corrupt};
+use crate::checkpoint_check::CheckpointCheck;
 use crate::framing::{BLOCK_BYTES, Kind, Record, zero_block};
 use crate::index::Place;
 use crate::io::{Io, Purpose};
@@ -60,18 +59,9 @@ pub(crate) struct Recovered {
     /// Files of the archive, with their sizes.
     pub archive: Vec<(FileId, u64)>,
     pub has_witness: bool,
-}
-
-/// A checkpoint file being verified.
-#[derive(Debug)]
-struct Check {
-    group: GroupId,
-    file: FileId,
-    bytes: u64,
-    expected: u32,
-    at: u64,
-    crc: u32,
-    chunks: Vec<u32>,
+    pub duplicates: BTreeSet<FileId>,
+    /// The damage of the checkpoints that their duplicates have replaced.
+    pub repaired: Vec<JournalError>,
 }
 
 /// Recovery under way.
@@ -102,7 +92,9 @@ pub(crate) struct Recovery {
     /// The open segment and where its frames end.
     end: Option<(u64, u64)>,
     zero: Vec<u64>,
-    checks: VecDeque<Check>,
+    checks: VecDeque<CheckpointCheck>,
+    duplicates: BTreeSet<FileId>,
+    repaired: Vec<JournalError>,
     archive: Vec<(FileId, u64)>,
     has_witness: bool,
     witnessed: LogEnd,
@@ -172,7 +164,7 @@ impl Recovery {
                     self.remove.push(file);
                 }
                 FileId::Spare(spare) => drop(self.spares.insert(spare, bytes)),
-                FileId::Checkpoint { .. } => drop(self.checkpoints.insert(file, bytes)),
+                FileId::Checkpoint { .. } | FileId::Duplicate { .. } => drop(self.checkpoints.insert(file, bytes)),
                 FileId::CheckpointTemporary { .. } => {
                     mark(Mark::HalfWrittenCheckpointFound);
                     self.remove.push(file);
@@ -438,16 +430,13 @@ impl Recovery {
     fn find_checks(&mut self) -> Result<(), JournalError> {
         for (id, group) in self.table.iter() {
             let Some(file) = group.file(id) else { continue };
-            let (bytes, expected) = (group.checkpoint_bytes, group.checkpoint_crc);
-            match self.checkpoints.remove(&file) {
-                Some(found) if found == bytes => {}
-                Some(found) => {
-                    let reason = format!("the checkpoint has {found} bytes instead of {bytes}");
-                    return Err(corrupt(file, found.min(bytes), reason));
-                }
-                None => return Err(corrupt(file, 0, "the checkpoint is missing")),
+            let duplicate = file.duplicate().filter(|it| self.checkpoints.get(it) == Some(&group.checkpoint_bytes));
+            if let Some(duplicate) = duplicate {
+                self.checkpoints.remove(&duplicate);
             }
-            self.checks.push_back(Check { group: id, file, bytes, expected, at: 0, crc: 0, chunks: Vec::new() });
+            let mut check = CheckpointCheck::new(id, group, file, duplicate);
+            check.on_listed(self.checkpoints.remove(&file))?;
+            self.checks.push_back(check);
         }
         // The WAL never recorded this checkpoint, or has recorded its successor.
         self.remove.extend(self.checkpoints.keys().inspect(|_| mark(Mark::StrayCheckpointFound)));
@@ -455,31 +444,32 @@ impl Recovery {
     }
 
     fn checkpoint(&mut self, data: &Bytes, io: &mut Io) -> Result<(), JournalError> {
-        if let Some(check) = self.checks.front_mut() {
-            let len = (check.bytes - check.at).min(limits::CHECKPOINT_CHUNK_BYTES as u64) as usize;
-            Self::expect_data(check.file, (check.at, len), data)?;
-            check.crc = crc32c_append(check.crc, data);
-            check.chunks.push(crc32c(data));
-            check.at += data.len() as u64;
-            if check.at == check.bytes {
-                if check.crc != check.expected {
-                    return Err(corrupt(check.file, 0, "the checkpoint has a wrong checksum"));
-                }
-                let chunks = std::mem::take(&mut check.chunks);
-                self.table.set_chunks(check.group, chunks);
-                self.checks.pop_front();
-            }
+        let mut check = self.checks.pop_front().expect("a checkpoint was being read");
+        check.on_read(data)?;
+        if check.is_complete() {
+            self.on_verified(check, io);
+        } else {
+            self.checks.push_front(check);
         }
         self.next_check(io);
         Ok(())
     }
 
+    fn on_verified(&mut self, check: CheckpointCheck, io: &mut Io) {
+        self.table.set_chunks(check.group, check.chunks);
+        match (check.duplicate, check.damage) {
+            // Unlike a copy, this also works on a full disk.
+            (Some(from), Some(damage)) => {
+                ask(io, DiskOpKind::Rename { from, to: check.original }, DiskRequest::Settling);
+                self.repaired.push(damage);
+            }
+            (duplicate, _) => self.duplicates.extend(duplicate),
+        }
+    }
+
     fn next_check(&mut self, io: &mut Io) {
         match self.checks.front() {
-            Some(check) => {
-                let len = (check.bytes - check.at).min(limits::CHECKPOINT_CHUNK_BYTES as u64) as usize;
-                ask(io, DiskOpKind::Read { file: check.file, offset: check.at, len }, DiskRequest::Checkpoint);
-            }
+            Some(check) => ask(io, check.next_read(), DiskRequest::Checkpoint),
             None => self.settle(io),
         }
     }
@@ -528,6 +518,8 @@ impl Recovery {
             oldest: self.first,
             archive: self.archive,
             has_witness: self.has_witness,
+            duplicates: self.duplicates,
+            repaired: self.repaired,
         }
     }
 }

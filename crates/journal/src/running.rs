@@ -9,6 +9,7 @@ use bytes::Bytes;
 use wire::journal::CheckpointPosition;
 
 use crate::api::{Checkpoint, DiskDone, DiskOpKind, FileId, JournalConfig, JournalError, Output, Verified, WriteBatch};
+use crate::duplicator::Duplicator;
 use crate::files::{CheckpointFiles, checksums};
 use crate::io::{Io, Purpose};
 use crate::pool::Pool;
@@ -35,6 +36,9 @@ pub(crate) struct Running {
     witness: Witness,
     pub pool: Pool,
     files: CheckpointFiles,
+    pub duplicator: Duplicator,
+    /// See [`crate::Journal::repaired_at_start`].
+    pub repaired: Vec<JournalError>,
     pub reader: Reader,
     verifier: Option<Verifier>,
     pub relocation: Relocation,
@@ -51,7 +55,10 @@ pub(crate) struct Running {
 impl Running {
     /// Goes on from what recovery found; the first segment or a spare is asked for at once.
     pub(crate) fn begin(config: &JournalConfig, found: Recovered, io: &mut Io) -> Self {
-        let Recovered { table, end, segments, spares, next_spare, oldest, archive, has_witness } = found;
+        let Recovered { table, end, segments, spares, next_spare, oldest, archive, has_witness, duplicates, repaired } =
+            found;
+        let mut duplicator = Duplicator::default();
+        table.iter().for_each(|(group, _)| duplicator.request(group));
         let mut pool = Pool::new(config.segment_bytes, &segments, spares, next_spare);
         pool.forget_below(oldest);
         pool.found(&archive, io);
@@ -63,7 +70,9 @@ impl Running {
             relocation: Relocation::new(config.segment_bytes, pool.bytes()),
             witness: Witness::begin(has_witness, io),
             pool,
-            files: CheckpointFiles::default(),
+            files: CheckpointFiles::new(duplicates),
+            duplicator,
+            repaired,
             reader: Reader::default(),
             verifier: None,
             archive,
@@ -153,6 +162,9 @@ impl Running {
         let state = self.views.get(group).and(self.table.get(group));
         if let Some(file) = reader::read_checkpoint(by, group, part, state, io) {
             self.files.hold(file);
+            if matches!((by, part), (Reads::Probe(_), (0, _))) {
+                self.duplicator.request(group);
+            }
         }
     }
 
@@ -221,13 +233,16 @@ impl Running {
         self.advance(io);
         self.pool.drop_spares(self.writer.is_idle(SPARES_POOLED_FOR, io.now), io.now);
         self.writer.write_mark(&self.table, io);
+        if self.pool.slack() > 0 && !io.is_full() {
+            self.duplicator.begin(&self.table, &mut self.files, io);
+        }
         self.advance(io);
     }
 
     pub(crate) fn complete(&mut self, purpose: Purpose, done: DiskDone, io: &mut Io) -> Result<(), JournalError> {
-        let (data, verified) = match done {
-            DiskDone::Data(data) => (data, false),
-            DiskDone::Records { data, verified } => (data, verified),
+        let (data, verified) = match &done {
+            DiskDone::Data(data) => (data.clone(), false),
+            DiskDone::Records { data, verified } => (data.clone(), *verified),
             DiskDone::Done | DiskDone::Listed(_) | DiskDone::Allocated(_) => (Bytes::new(), false),
         };
         match purpose {
@@ -261,6 +276,7 @@ impl Running {
             }
             Purpose::SegmentRemove => self.pool.removed(),
             Purpose::RemoveFile(file) => self.files.removed(file),
+            Purpose::Duplicate => self.duplicator.step_done(done, &self.table, &mut self.files, io),
             Purpose::Uncache => {}
             Purpose::Frames(segment) => {
                 self.pool.release(segment);
@@ -398,9 +414,13 @@ impl Running {
         {
             chunks.clone_from(&stored.checkpoint_chunks);
         }
+        let has_file = position.bytes > 0;
         let old = self.table.checkpoint(group, position, chunks);
         let old = old.expect("what is queued was checked against the view, which runs ahead of the table");
         old.into_iter().for_each(|file| self.files.doom(file));
+        if has_file {
+            self.duplicator.request(group);
+        }
         self.views.checkpoint_durable(group, order, first);
         let archived = self.relocation.large == Some(group);
         self.relocation.checkpointed(group, io.now);

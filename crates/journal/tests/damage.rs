@@ -173,16 +173,72 @@ fn with_checkpoint() -> (Host, FileId) {
     (host, FileId::Checkpoint { group: GroupId(1), index: 2 })
 }
 
+const CHECKPOINT_DAMAGE: [fn(&mut FakeDisk, FileId); 4] = [
+    |disk, file| disk.edit(file, |content| content[0] ^= 1),
+    |disk, file| disk.edit(file, |content| content[1_400_000] ^= 0x80),
+    |disk, file| disk.edit(file, |content| content.truncate(1_499_999)),
+    |disk, file| disk.delete(file),
+];
+
+fn with_duplicate() -> (Host, FileId, FileId) {
+    let (mut host, checkpoint) = with_checkpoint();
+    host.journal.duplicate_checkpoints();
+    host.idle();
+    (host, checkpoint, checkpoint.duplicate().expect("it is a checkpoint"))
+}
+
+#[test]
+fn a_start_replaces_a_damaged_checkpoint_with_its_duplicate() {
+    let (mut host, checkpoint, duplicate) = with_duplicate();
+    let state = host.read_checkpoint(1);
+    for change in CHECKPOINT_DAMAGE {
+        let mut disk = host.disk.clone();
+        change(&mut disk, checkpoint);
+        let mut node = Host::on(disk.clone(), SEGMENT, 3);
+        node.recover().unwrap();
+        assert_eq!(node.journal.repaired_at_start().len(), 1);
+        assert!(node.read_checkpoint(1) == state);
+        node.journal.duplicate_checkpoints();
+        node.idle();
+        assert!(node.disk.content(duplicate) == Some(&state));
+
+        change(&mut disk, duplicate);
+        assert!(matches!(found(disk), Err(JournalError::Corrupt { file, .. }) if file == checkpoint.name()));
+    }
+}
+
+#[test]
+fn scrubbing_a_checkpoint_repairs_its_duplicate() {
+    let (mut host, checkpoint, duplicate) = with_duplicate();
+    for change in CHECKPOINT_DAMAGE {
+        change(&mut host.disk, duplicate);
+        host.journal.probe_checkpoint(1, GroupId(1), 0, 10);
+        host.idle();
+        assert!(host.disk.content(duplicate) == host.disk.content(checkpoint));
+    }
+}
+
+#[test]
+fn a_duplicate_goes_with_its_checkpoint_at_every_step() {
+    for (steps, loses_power) in (0..12).flat_map(|steps| [(steps, false), (steps, true)]) {
+        let (mut host, checkpoint) = with_checkpoint();
+        host.journal.duplicate_checkpoints();
+        host.tick(50);
+        (0..steps).for_each(|_| _ = host.step());
+        if loses_power {
+            host = host.crash(true);
+            host.recover().unwrap();
+        }
+        host.journal.remove(GroupId(1));
+        host.idle();
+        assert!(!host.disk.names().contains(&checkpoint.duplicate().unwrap()), "after {steps} steps");
+    }
+}
+
 #[test]
 fn a_damaged_missing_or_shortened_checkpoint_is_refused() {
     let (host, checkpoint) = with_checkpoint();
-    let changes: [fn(&mut FakeDisk, FileId); 4] = [
-        |disk, file| disk.edit(file, |content| content[0] ^= 1),
-        |disk, file| disk.edit(file, |content| content[1_400_000] ^= 0x80),
-        |disk, file| disk.edit(file, |content| content.truncate(1_499_999)),
-        |disk, file| disk.delete(file),
-    ];
-    for change in changes {
+    for change in CHECKPOINT_DAMAGE {
         let mut disk = host.disk.clone();
         change(&mut disk, checkpoint);
         let Err(JournalError::Corrupt { file, .. }) = found(disk) else { panic!("not refused") };

@@ -423,11 +423,12 @@ impl VirtualDisk {
         self.has_rotted = true;
     }
 
-    /// Whether a bit has flipped that is still there, in whatever its file is now. In a spare or a witness it does no harm.
+    /// Whether a bit has flipped that is still there, in whatever its file is now. In a spare, witness or duplicate it does no harm.
     #[must_use]
     pub fn is_rotten(&self) -> bool {
         self.files.iter().any(|(id, file)| {
-            !matches!(id, FileId::Spare(_) | FileId::Witness(_) | FileId::Bookmark(_)) && file.durable.flipped.is_some()
+            !matches!(id, FileId::Spare(_) | FileId::Witness(_) | FileId::Bookmark(_) | FileId::Duplicate { .. })
+                && file.durable.flipped.is_some()
         })
     }
 

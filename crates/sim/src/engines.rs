@@ -82,6 +82,7 @@ pub fn for_engine(done: DiskDone, engines: Engines, engine: EngineId) -> DiskDon
         }
         FileId::Checkpoint { group, .. }
         | FileId::CheckpointTemporary { group, .. }
+        | FileId::Duplicate { group, .. }
         | FileId::Archive { group, .. }
         | FileId::ArchiveTemporary { group, .. }
         | FileId::Compacted { group, .. } => engines.of_group(*group) == engine,

@@ -131,7 +131,19 @@ impl World {
         if self.cfg.seed.is_multiple_of(2) {
             for node in 0..self.nodes.len() {
                 self.crash(node, End { killed: false, back_in: ms(200), again: 0 });
+                self.rot_checkpoints(node);
             }
+        }
+    }
+
+    /// Damages each checkpoint of a stopped node that has a complete duplicate.
+    fn rot_checkpoints(&mut self, node: usize) {
+        let disk = &mut self.nodes[node].disk;
+        let files: BTreeMap<_, _> = disk.contents().collect();
+        let has_duplicate = |file: &FileId| file.duplicate().and_then(|it| files.get(&it)) == files.get(file);
+        for file in files.keys().copied().filter(has_duplicate).collect::<Vec<_>>() {
+            disk.spoil(file, 0);
+            self.stats.fault("rot-in-checkpoint");
         }
     }
 

@@ -95,6 +95,9 @@ impl Replicas {
         let format =
             if self.metadata.cluster_version >= ClusterVersion::V4 { SEGMENT_FORMAT } else { SEGMENT_FORMAT_ARCHIVED };
         self.journal.use_format(format);
+        if self.metadata.cluster_version >= ClusterVersion::V5 {
+            self.journal.duplicate_checkpoints();
+        }
         let (upkeep, cx) = self.split();
         if cx.journal.format() < format && upkeep.archiver.is_urgent(&cx) {
             self.journal.close_outdated_segment();

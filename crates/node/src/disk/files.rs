@@ -76,9 +76,11 @@ impl Files {
         match kind {
             DiskOpKind::List => return self.list().map(DiskDone::Listed),
             // These reads have to find what the next start will, even if a deleted file is still open.
-            DiskOpKind::Read { file: file @ (FileId::Wal(_) | FileId::Checkpoint { .. }), offset: 0, .. }
-                if !self.path(*file).try_exists()? =>
-            {
+            DiskOpKind::Read {
+                file: file @ (FileId::Wal(_) | FileId::Checkpoint { .. } | FileId::Duplicate { .. }),
+                offset: 0,
+                ..
+            } if !self.path(*file).try_exists()? => {
                 return Err(ErrorKind::NotFound.into());
             }
             DiskOpKind::Read { file, offset, len } => return self.read(*file, *offset, *len).map(DiskDone::Data),

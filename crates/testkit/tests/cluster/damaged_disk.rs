@@ -282,6 +282,31 @@ fn a_bit_costs_one_batch_and_a_file_its_replica() {
     });
 }
 
+#[test]
+#[ignore = "part of make test-long"]
+fn all_checkpoints_of_all_nodes_are_repaired_at_a_start() {
+    Folder::scenario("corrupt-checkpoints", |folder| {
+        let mut cluster = Cluster::start(folder, 3)?;
+        wait_tolerant(&cluster.nodes[0])?;
+        let shell = Shell::new(folder, &cluster.nodes[0]);
+        shell.run("muster topic create t --replication-factor 3")?;
+        wait_voters(&cluster.nodes[0], "t", 3)?;
+        let records = archived_records(b"marked", ARCHIVED);
+        cluster.kcat().with_limit(4 * PATIENCE).produce("t", borrowed(&records), &[], &[])?;
+        let is_duplicated = "cmp $file $(echo $file | sed s/checkpoint/duplicate/)";
+        wait_until(4 * PATIENCE, "the partition's checkpoints have duplicates", || {
+            shell.run(&format!("for n in 1 2 3; do for file in node$n/journal/checkpoint-[1-9]*; do {is_duplicated} || exit 1; done; done"))
+        })?;
+        cluster.nodes.iter_mut().try_for_each(|node| node.stop().map(drop))?;
+        for (node, damage) in [(1, "rm $file"), (2, "truncate -s 1 $file"), (3, "printf damaged 1<> $file")] {
+            shell.says(&format!("for file in node{node}/journal/checkpoint-*; do if {is_duplicated}; then {damage}; echo hit; fi; done"), "hit")?;
+        }
+        cluster.nodes.iter_mut().try_for_each(|node| node.start(&Start::Up).map(drop))?;
+        cluster.wait_ready(PATIENCE)?;
+        ensure_exactly(&cluster.kcat().with_limit(4 * PATIENCE).consume("t")?, &records)
+    });
+}
+
 fn received_from_peers(node: &Node) -> anyhow::Result<u64> {
     let metrics = node.api().text("/metrics")?.body;
     let samples = metrics.lines().filter(|line| line.starts_with("muster_peer_bytes_received_total"));
