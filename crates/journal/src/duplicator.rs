@@ -37,6 +37,7 @@ struct Job {
 enum Step {
     Uncaching,
     Verifying { chunk: usize },
+    CheckingOriginal { chunk: usize },
     Creating,
     Reading { chunk: usize },
     Writing { chunk: usize },
@@ -56,7 +57,9 @@ impl Duplicator {
 
     /// Begins the next job. One call a tick bounds the syncs that many partitions can cause.
     pub fn begin(&mut self, table: &Table, files: &mut CheckpointFiles, io: &mut Io) {
+        // A duplicate would make up for that mistake.
         while self.is_enabled
+            && !planted(Plant::OldCheckpointRemovedEarly)
             && self.job.is_none()
             && let Some(&group) = self.waiting.range(GroupId(self.next_turn)..).next().or(self.waiting.first())
         {
@@ -109,13 +112,20 @@ impl Job {
             ),
         };
         let verify = |chunk| read(Step::Verifying { chunk }, self.duplicate, chunk);
+        let check = |chunk| read(Step::CheckingOriginal { chunk }, self.original, chunk);
         let copy = |chunk| read(Step::Reading { chunk }, self.original, chunk);
         match (self.step, done) {
             (Step::Uncaching, _) => verify(0),
             (Step::Verifying { chunk }, DiskDone::Data(data)) if is_sound(chunk, &data) => verify(chunk + 1),
-            (Step::Verifying { .. }, _) => {
-                Next::Step(Step::Creating, DiskOpKind::Create { file: self.duplicate, len: 0 })
+            // The duplicate may be the better file after all, so it stays until the original has proved sound.
+            (Step::Verifying { .. }, _) => check(0),
+            (Step::CheckingOriginal { chunk }, DiskDone::Data(data)) if is_sound(chunk, &data) => {
+                match check(chunk + 1) {
+                    Next::Complete => Next::Step(Step::Creating, DiskOpKind::Create { file: self.duplicate, len: 0 }),
+                    next => next,
+                }
             }
+            (Step::CheckingOriginal { .. }, _) => Next::Complete,
             (Step::Creating, DiskDone::Done) => copy(0),
             (Step::Reading { chunk }, DiskDone::Data(data)) if is_sound(chunk, &data) => {
                 let sync = !planted(Plant::CheckpointNotSynced);

@@ -162,6 +162,10 @@ impl World {
 
     fn problem_on_disk(&self, node: usize) -> Option<String> {
         let mut copy = self.nodes[node].disk.snapshot();
+        // A duplicate must not hide that its checkpoint is still damaged.
+        for file in copy.journal_files().into_iter().filter_map(FileId::duplicate) {
+            copy.lose(copy.copy(file), crate::lost_files::Loss::Vanishes);
+        }
         let disk = Direct::to(&mut copy);
         let hands = hands(&disk, self.cfg.engines_of(node), Direct::only_read);
         let problem = match engine::offline::contents(segment_bytes(self.cfg.seed), hands) {

@@ -217,13 +217,29 @@ impl<'a> SyncJournal<'a> {
         Ok(None)
     }
 
+    /// On a disk that is only read, a duplicate has not really taken the place of its damaged checkpoint.
+    fn carry_out_for_journal(&mut self, kind: DiskOpKind) -> Result<DiskDone, journal::DiskError> {
+        let is_repaired = |file: FileId| {
+            self.journal.repaired_at_start().iter().any(
+                |damage| matches!(damage, journal::JournalError::Corrupt { file: name, .. } if *name == file.name()),
+            )
+        };
+        if let DiskOpKind::Read { file, offset, len } = kind
+            && let Some(file) = file.duplicate().filter(|_| is_repaired(file))
+            && let Ok(done) = self.carry_out(DiskOpKind::Read { file, offset, len })
+        {
+            return Ok(done);
+        }
+        self.carry_out(kind)
+    }
+
     /// Carries out all that is asked; gives back what was read.
     fn run(&mut self) -> Result<Option<Output>, OfflineError> {
         let mut read = None;
         while let Some(output) = self.journal.poll() {
             match output {
                 Output::Disk(op) => {
-                    let result = self.carry_out(op.kind);
+                    let result = self.carry_out_for_journal(op.kind);
                     self.journal.complete(op.id, result);
                 }
                 Output::Recovered(groups) => self.groups = groups,

@@ -35,7 +35,9 @@ impl Replicas {
     /// Takes the replicas that the journal has found. All but `__meta` wait for the tables to name them.
     pub(super) fn on_recovered(&mut self, groups: Vec<RecoveredGroup>) {
         for damage in self.journal.repaired_at_start().to_vec() {
-            self.warn(format!("a checkpoint is repaired from its duplicate: {damage}"));
+            if let journal::JournalError::Corrupt { file, reason, .. } = damage {
+                self.warn(format!("damage in {file} is repaired from its duplicate: {reason}"));
+            }
         }
         // The process before may have ended between a deletion and its sweep.
         if !groups.is_empty() {

@@ -301,6 +301,7 @@ fn all_checkpoints_of_all_nodes_are_repaired_at_a_start() {
         for (node, damage) in [(1, "rm $file"), (2, "truncate -s 1 $file"), (3, "printf damaged 1<> $file")] {
             shell.says(&format!("for file in node{node}/journal/checkpoint-*; do if {is_duplicated}; then {damage}; echo hit; fi; done"), "hit")?;
         }
+        shell.run("for node in node?; do muster log inspect $node; done")?;
         cluster.nodes.iter_mut().try_for_each(|node| node.start(&Start::Up).map(drop))?;
         cluster.wait_ready(PATIENCE)?;
         ensure_exactly(&cluster.kcat().with_limit(4 * PATIENCE).consume("t")?, &records)
