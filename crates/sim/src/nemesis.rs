@@ -194,6 +194,7 @@ impl World {
             return false;
         }
         self.trace.node(self.queue.now, node, || format!("hands over coordinators {led:?}, and hears nothing"));
+        self.checks.contact.hands_over(node);
         for group in led {
             let request = Request::TransferLeader { group, to: self.nodes[to].id() };
             self.ask(Owner::Nemesis, node, Target::Here, request, What::Other, ms(2_000));

@@ -50,6 +50,8 @@ struct Node {
     /// It has looked at its clock since, or since it began.
     ticked: bool,
     deaf_since: Option<Nanos>,
+    /// How often it was told to hand over its coordinators since then.
+    handovers: u32,
     /// Since when neither it nor a link to it has anything wrong.
     calm_since: Option<Nanos>,
     /// Writes under way, by operation, with when they began.
@@ -125,6 +127,10 @@ impl Contact {
         self.nodes.entry(node).or_default().writes.remove(&op);
     }
 
+    pub fn hands_over(&mut self, node: NodeIx) {
+        self.nodes.entry(node).or_default().handovers += 1;
+    }
+
     /// A process takes in something from another.
     pub fn hears(&mut self, node: NodeIx) {
         self.nodes.entry(node).or_default().deaf_since = None;
@@ -142,6 +148,7 @@ impl Contact {
     pub fn looks(&mut self, node: NodeIx, now: Nanos, deaf: bool, calm: bool) {
         let ran = self.ran(node, now);
         let it = self.nodes.entry(node).or_default();
+        it.handovers *= u32::from(it.deaf_since.is_some());
         it.deaf_since = deaf.then(|| it.deaf_since.unwrap_or(ran));
         it.calm_since = calm.then(|| it.calm_since.unwrap_or(now));
     }
@@ -158,7 +165,9 @@ impl Contact {
         }
         let calm = |it: &Node| it.calm_since.is_some_and(|since| now > since + STUCK_LEADER);
         let stuck = it.writes.values().any(|began| ran > began + STUCK_LEADER);
-        let unfit = if it.deaf_since.is_some_and(|since| ran > since + DEAF_LEADER) {
+        // A second transfer may put the second look off too.
+        let grace = if it.handovers > 1 { ms(1_000) } else { 0 };
+        let unfit = if it.deaf_since.is_some_and(|since| ran > since + DEAF_LEADER + grace) {
             Unfit::Deaf
         } else if stuck && self.nodes.iter().all(|(other, it)| *other == node || calm(it)) {
             Unfit::Stuck
