@@ -210,6 +210,7 @@ test-long: test-programs
 .PHONY: test-vms
 test-vms: begin
 	@scripts/setup --vms
+	@$(STEP) "BuildKit and the images of the example" scripts/project-images $(TARGET_DIR)/project-images
 	@$(RUN_TESTS) --suite vms -p testkit --jobs $$(nproc)
 
 ## make interop   stock Kafka clients, Streams, Connect and tools against muster; `make test` has a short form
@@ -258,6 +259,7 @@ soak-sim: simulator
 		$(call simulate,10,--seconds 60 --compaction --transactions --engines 3); \
 		$(call simulate,10,--seconds 90 --clients 1 --failover); \
 		$(call simulate,20,--seconds 30 --background --batch); \
+		$(call simulate,20,--seconds 60 --clients 0 --background --sleep); \
 		$(call simulate,20,--seconds 30 --background --transactions); \
 		$(call simulate,50,--seconds 30 --background --queries --compaction --transactions); \
 	done; nodes=12; $(call simulate,20,--seconds 30 --clients 4); exit $$failed
@@ -295,6 +297,14 @@ bench-apps: setup
 	command -v nginx >/dev/null && command -v wrk >/dev/null || apt-get install -y -q --no-install-recommends nginx-light wrk
 	$(BUILD_DIST)
 	MUSTER_BIN=$(DIST) $(CARGO) run -p testkit --example apps
+
+## make bench-projects   builds, waking and growing; CORPUS=... is a list of Compose files that are also tried
+.PHONY: bench-projects
+bench-projects:
+	@scripts/setup --vms
+	scripts/project-images $(TARGET_DIR)/project-images
+	$(BUILD_DIST)
+	MUSTER_BIN=$(DIST) $(CARGO) run -p testkit --example projects -- $(CORPUS)
 
 ## make bench-consensus   compare muster with etcd: puts and linearizable gets, three nodes each
 .PHONY: bench-consensus

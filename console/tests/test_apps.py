@@ -74,3 +74,13 @@ def test_a_rollout_a_failure_and_a_rollback(cluster, console, login):
     expect(console.form("Delete")).to_contain_text("Its routes: store.test/api")
     console.submit()
     expect(page.get_by_text("No apps")).to_be_visible()
+
+
+@pytest.mark.long
+def test_a_sleeping_app_says_why(cluster, console):
+    cluster.call("app.deploy", name="dozy", sleep_after="1s", command=["sleep", "9999"])
+    cluster.run("app", "wait", "dozy")
+    page = console.open("apps/dozy")
+    expect(state(page)).to_have_text("Sleeping")
+    expect(page.get_by_text("Scaled to 0 replicas, because it was idle for")).to_be_visible()
+    cluster.run("app", "delete", "dozy", "--wait")

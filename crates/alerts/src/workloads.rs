@@ -55,7 +55,7 @@ pub(crate) fn vms_down(facts: &Facts<'_>) -> Vec<Alert> {
 pub(crate) fn apps_down(facts: &Facts<'_>) -> Vec<Alert> {
     let mut alerts = Vec::new();
     for app in
-        facts.metadata.apps.values().filter(|app| app.count > 0 && (app.stable.is_some() || app.failed.is_some()))
+        facts.metadata.apps.values().filter(|app| app.wanted() > 0 && (app.stable.is_some() || app.failed.is_some()))
     {
         let answers = |vm: &VmRecord| vm.reporting_node().is_some_and(|node| facts.reports.contains_key(&node));
         if !facts

@@ -1,6 +1,5 @@
 //! Compares what muster reads from a file with what Docker's own Compose does.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -88,10 +87,62 @@ fn docker_compose() -> PathBuf {
 }
 
 fn manifest(text: &str, path: &Path) -> String {
-    match super::translate(text, path, BTreeMap::new(), &|_| false, &|| true) {
-        Ok(translated) => translated.unwrap().text,
-        Err(error) => panic!("{error:?} for:\n{text}"),
+    manifest_of_all(&[text], path)
+}
+
+fn manifest_of_all(texts: &[&str], path: &Path) -> String {
+    let files = texts.iter().map(|text| (path.to_owned(), (*text).to_owned())).collect();
+    match super::translate(&crate::Request { files, ..Default::default() }, &crate::tests::Having(&[])) {
+        Ok(translated) => translated.text,
+        Err(error) => panic!("{error:?} for:\n{texts:?}"),
     }
+}
+
+const BASE: &str = "
+name: shop
+include: [{path: sub/compose.yaml, env_file: sub/own.env}]
+services:
+  a: &a
+    image: a:1
+    command: [one, two]
+    environment: {KEPT: 1, CHANGED: 1, GONE: 1}
+    ports: ['1:1']
+    volumes: ['./one:/data', './two:/other']
+    depends_on: [inner]
+    extra_hosts: ['a.test:192.0.2.1']
+  b: *a
+  c: {extends: a, environment: [CHANGED=3], healthcheck: {test: [CMD, a], retries: 7}}
+";
+const OVERRIDE: &str = "
+services:
+  a:
+    command: three
+    environment: {CHANGED: 2, GONE: !reset null}
+    ports: [{target: 1, published: 1}, '2:2']
+    volumes: [{type: bind, source: ./three, target: /data}]
+    depends_on: {b: {condition: service_started}}
+    extra_hosts: {b.test: '::1'}
+  b: {ports: !reset [], volumes: !override ['./four:/data']}
+  c: {ports: !reset [], volumes: !reset [], healthcheck: {test: [CMD, b]}}
+";
+const INCLUDED: [(&str, &str); 5] = [
+    ("sub/compose.yaml", "services: {inner: {image: 'inner:$TAG', extends: {file: base/base.yaml, service: base}}}"),
+    ("sub/own.env", "TAG=7"),
+    ("sub/base/base.yaml", "services: {base: {env_file: base.env, volumes: ['../conf:/conf:ro']}}"),
+    ("sub/base/base.env", "FROM=base"),
+    ("sub/conf/a", ""),
+];
+
+#[test]
+#[ignore = "needs docker-compose"]
+fn several_files_mean_what_their_merged_form_does() {
+    let folder = tempfile::tempdir().unwrap();
+    crate::tests::write_files(folder.path(), &INCLUDED);
+    crate::tests::write_files(folder.path(), &[("compose.yaml", BASE), ("compose.override.yaml", OVERRIDE)]);
+    let printed = Command::new(docker_compose()).arg("config").current_dir(folder.path()).env_clear().output().unwrap();
+    assert!(printed.status.success(), "{}", String::from_utf8_lossy(&printed.stderr));
+    let path = folder.path().join("compose.yaml");
+    assert_eq!(manifest_of_all(&[BASE, OVERRIDE], &path), manifest(&String::from_utf8_lossy(&printed.stdout), &path));
 }
 
 /// Compose prints a file with everything resolved and spelled out. If muster reads both alike, it reads the original as Compose does.
@@ -155,7 +206,8 @@ fn keys_at(all: &Value, schema: &Value, path: &[&str]) -> Vec<String> {
 #[ignore = "needs docker-compose"]
 fn every_key_of_the_specification_has_its_fate() {
     let specification = specification();
-    let tables: [(&str, &Keys); 21] = [
+    let tables: [(&str, &Keys); 22] = [
+        ("services.*.build", &keys::BUILD),
         ("", &keys::TOP),
         ("services.*", &keys::SERVICE),
         ("services.*.deploy", &keys::DEPLOY),

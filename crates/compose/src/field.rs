@@ -1,15 +1,17 @@
 //! A place in a Compose file. Its text has the variables filled in.
 
-use serde_json::Value;
-use textfiles::yaml::{Content, Node};
+use std::path::{Path, PathBuf};
 
+use serde_json::Value;
+use textfiles::yaml::{Content, Node, Tag};
+
+use super::sources::{Place, Sources};
 use super::variables::Variables;
 
 pub(crate) type Result<T> = std::result::Result<T, Problem>;
 
 /// A refusal or a note. It quotes no value of a variable, which may be a secret.
-#[derive(PartialEq, Eq, PartialOrd, Ord, Debug, thiserror::Error)]
-#[error("line {line}: `{path}` {text}")]
+#[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Problem {
     line: usize,
     path: String,
@@ -20,29 +22,66 @@ pub(crate) struct Problem {
 pub(crate) struct Field<'a> {
     node: &'a Node,
     path: String,
-    pub variables: &'a Variables,
+    pub sources: &'a Sources,
+}
+
+impl Problem {
+    /// `text` continues a sentence that begins with the key.
+    pub fn new(line: usize, path: &str, text: String) -> Problem {
+        Problem { line, path: rpc::human::shorten(path.trim_start_matches('.'), 120), text }
+    }
+
+    pub fn describe(&self, sources: &Sources) -> String {
+        format!("{}: `{}` {}", sources.place(self.line), self.path, self.text)
+    }
 }
 
 impl<'a> Field<'a> {
-    pub fn root(node: &'a Node, variables: &'a Variables) -> Field<'a> {
-        Field { node, path: String::new(), variables }
+    pub fn root(node: &'a Node, sources: &'a Sources) -> Field<'a> {
+        Field::at(node, "", sources)
     }
 
+    pub fn at(node: &'a Node, path: &str, sources: &'a Sources) -> Field<'a> {
+        Field { node, path: path.to_owned(), sources }
+    }
+
+    pub fn node(&self) -> &'a Node {
+        self.node
+    }
+
+    pub fn variables(&self) -> &'a Variables {
+        &self.sources.variables[self.sources.scope(self.line()).variables]
+    }
+
+    /// The meaning of a path that is written here.
+    pub fn resolve(&self, written: &str) -> PathBuf {
+        match (written.strip_prefix("~/").or((written == "~").then_some("")), self.variables().get("HOME")) {
+            (Some(rest), Some(home)) => Path::new(home).join(rest),
+            // A file from Windows may have backslashes.
+            _ => self.sources.scope(self.line()).directory.join(written.replace('\\', "/")),
+        }
+    }
+
+    pub fn local_path(&self) -> Result<PathBuf> {
+        Ok(images::normalized(&self.resolve(&self.text()?)))
+    }
+
+    pub fn place(&self) -> Place {
+        self.sources.place(self.line())
+    }
+
+    /// As [`Sources`] numbers it.
     pub fn line(&self) -> usize {
         self.node.line
     }
 
     /// `text` continues a sentence that begins with the key.
     pub fn problem(&self, text: impl ToString) -> Problem {
-        Problem {
-            line: self.line(),
-            path: rpc::human::shorten(self.path.trim_start_matches('.'), 120),
-            text: text.to_string(),
-        }
+        Problem::new(self.line(), &self.path, text.to_string())
     }
 
     fn child(&self, key: &str, node: &'a Node) -> Field<'a> {
-        Field { node, path: format!("{}.{key}", self.path), variables: self.variables }
+        Field { node, path: format!("{}.{key}", self.path), sources: self.sources }
     }
 
     pub fn is_map(&self) -> bool {
@@ -60,7 +99,7 @@ impl<'a> Field<'a> {
     /// Also a key without a value.
     pub fn entry(&self, key: &str) -> Option<Field<'a>> {
         let Content::Map(fields) = &*self.node.content else { return None };
-        Some(self.child(key, fields.get(key)?))
+        Some(self.child(key, fields.get(key).filter(|node| node.tag != Some(Tag::Reset))?))
     }
 
     /// The value at a path of keys such as `deploy.replicas`.
@@ -74,7 +113,7 @@ impl<'a> Field<'a> {
 
     pub fn text(&self) -> Result<String> {
         let Content::Text(text) = &*self.node.content else { return Err(self.problem("must be text")) };
-        self.variables.expand(text).map_err(|error| self.problem(error))
+        self.variables().expand(text).map_err(|error| self.problem(error))
     }
 
     pub fn text_at(&self, path: &str) -> Result<Option<String>> {
@@ -92,7 +131,7 @@ impl<'a> Field<'a> {
 
     pub fn entries(&self) -> Result<Vec<(String, Field<'a>)>> {
         match &*self.node.content {
-            Content::Map(fields) => Ok(fields.iter().map(|(key, node)| (key.clone(), self.child(key, node))).collect()),
+            Content::Map(fields) => Ok(fields.keys().filter_map(|key| Some((key.clone(), self.entry(key)?))).collect()),
             Content::Null => Ok(Vec::new()),
             _ => Err(self.problem("must be `KEY: VALUE` pairs")),
         }
@@ -122,8 +161,16 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// A list of `NAME[=VALUE]`, or a mapping.
+    /// A list of `NAME[=VALUE]`, or a mapping. A name without a value gets that of its variable, if that is set.
     pub fn pairs(&self) -> Result<Vec<(String, Option<String>)>> {
+        let mut pairs = self.written_pairs()?;
+        for (name, value) in &mut pairs {
+            *value = value.take().or_else(|| self.variables().get(name).cloned());
+        }
+        Ok(pairs)
+    }
+
+    fn written_pairs(&self) -> Result<Vec<(String, Option<String>)>> {
         if self.is_map() {
             return self
                 .entries()?

@@ -9,33 +9,42 @@ pub(crate) struct Keys {
     pub refused: &'static [(&'static str, &'static str)],
 }
 
-const MERGE: &str = "merge the files first, for example with `docker compose config`";
 const DEVICES: &str = "a VM has no devices of its host; remove it if the service can do without";
 
 pub(crate) const TOP: Keys = Keys {
-    accepted: "name version services volumes networks secrets configs",
+    accepted: "name version services volumes networks secrets configs include",
     ignored: "",
-    refused: &[("include", MERGE), ("models", "run the model as a service")],
+    refused: &[("models", "run the model as a service")],
 };
 
 pub(crate) const SERVICE: Keys = Keys {
     accepted: "image build command entrypoint environment env_file user working_dir stop_signal stop_grace_period restart \
                healthcheck ports expose volumes secrets configs depends_on links networks network_mode container_name hostname \
-               profiles deploy scale mem_limit mem_reservation cpus init privileged cap_add attach",
+               profiles deploy scale mem_limit mem_reservation cpus init privileged cap_add attach extends extra_hosts",
     ignored: "labels label_file annotations logging pull_policy platform tty stdin_open read_only tmpfs shm_size ulimits sysctls \
               security_opt cap_drop group_add domainname dns dns_opt dns_search mac_address cgroup cgroup_parent cpu_count \
               cpu_percent cpu_period cpu_quota cpu_shares cpuset memswap_limit mem_swappiness oom_kill_disable oom_score_adj \
               pids_limit blkio_config storage_opt userns_mode isolation develop pull_refresh_after cpu_rt_period cpu_rt_runtime",
     refused: &[
-        ("extends", MERGE),
         ("devices device_cgroup_rules gpus runtime", DEVICES),
         ("pid ipc uts", "each replica has its own kernel; put programs that share one into the same image"),
         ("volumes_from", "name the volumes"),
-        ("extra_hosts external_links", "use the address itself, or the name of a VM or app"),
+        ("external_links", "use the address itself, or the name of a VM or app"),
         ("pre_start post_start pre_stop", "put the commands into the entrypoint"),
         ("provider models", "run that program as a service"),
         ("use_api_socket", "no VM reaches a socket of its host"),
         ("credential_spec", "it is for containers on Windows"),
+    ],
+};
+
+pub(crate) const BUILD: Keys = Keys {
+    accepted: "context dockerfile dockerfile_inline args target secrets no_cache",
+    ignored: "labels tags cache_from cache_to no_cache_filter pull platforms network shm_size ulimits isolation provenance sbom \
+              extra_hosts",
+    refused: &[
+        ("additional_contexts", "use stages of one Dockerfile"),
+        ("ssh", "pass the key under `secrets`"),
+        ("privileged entitlements", "build this image elsewhere, and name it under `image`"),
     ],
 };
 

@@ -6,13 +6,6 @@ use serde_json::Value;
 
 use super::field::{Field, Result};
 
-pub struct Translated {
-    pub text: String,
-    /// For each line of `text`, the line of the Compose file.
-    pub origins: Vec<usize>,
-    pub notes: Vec<String>,
-}
-
 pub(crate) struct Entry {
     pub name: String,
     line: usize,
@@ -29,6 +22,16 @@ impl Entry {
 
     pub fn set(&mut self, field: &str, origin: &Field<'_>, value: impl Into<Value>) {
         self.fields.insert(field.to_owned(), (origin.line(), value.into()));
+    }
+
+    pub fn get(&self, field: &str) -> Option<&Value> {
+        Some(&self.fields.get(field)?.1)
+    }
+
+    /// The texts of a list, or the one that stands in its place.
+    pub fn texts(&self, field: &str) -> Vec<&str> {
+        let value = self.get(field);
+        value.and_then(Value::as_array).into_iter().flatten().chain(value).filter_map(Value::as_str).collect()
     }
 
     /// Adds to a list, unless it has the value.
@@ -60,15 +63,18 @@ impl Manifest {
             None => entries.push(entry),
             Some(other) if other.line == entry.line && other.fields == entry.fields => {}
             Some(other) => {
-                return Err(
-                    origin.problem(format!("becomes {}, like the one in line {}; rename one", entry.name, other.line))
-                );
+                return Err(origin.problem(format!(
+                    "becomes {}, like the one in {}; rename one",
+                    entry.name,
+                    origin.sources.place(other.line)
+                )));
             }
         }
         Ok(())
     }
 
-    pub fn write(self, notes: Vec<String>) -> Translated {
+    /// The text, and for each of its lines the one from which it comes.
+    pub fn write(self) -> (Vec<usize>, String) {
         let mut lines = Vec::new();
         for list in ["volumes", "secrets", "apps"] {
             lines.push((1, format!("{list}:\n")));
@@ -82,7 +88,6 @@ impl Manifest {
                 );
             }
         }
-        let (origins, text) = lines.into_iter().unzip();
-        Translated { text, origins, notes }
+        lines.into_iter().unzip()
     }
 }

@@ -9,16 +9,16 @@ use serde_json::{Value, json};
 use super::field::{Field, Result};
 use super::keys;
 use super::manifest::Entry;
-use super::project::{Project, label};
+use super::project::{Project, VOLUME_NAME_BYTES_MAX, label, with_hash};
 
 /// The modes after a mount's path. Only `ro` means something to a VM.
 const MOUNT_MODES: &str = "ro rw z Z nocopy cached delegated consistent shared slave private rshared rslave rprivate";
 
-struct Mount {
+pub(crate) struct Mount {
     /// Empty for an anonymous volume.
-    source: String,
-    target: String,
-    read_only: bool,
+    pub source: String,
+    pub target: String,
+    pub read_only: bool,
     is_of_host: bool,
 }
 
@@ -71,14 +71,29 @@ pub(crate) fn volume(project: &mut Project<'_>, field: &Field<'_>, app: &mut Ent
         return host_file(project, field, &mount, app);
     }
     let name = if mount.source.is_empty() {
-        let name = format!("{}-{}", app.name, label(&mount.target));
-        project.manifest.add("volumes", Entry::new(name.clone(), field), field)?;
+        // The path may have had a volume before the file named it.
+        let automatic =
+            Some(super::image_volumes::automatic_name(app, &mount.target)).filter(|it| project.cluster.has_volume(it));
+        let name = automatic.unwrap_or_else(|| anonymous_name(app, &mount.target));
+        project.manifest.add("volumes", project.new_volume(&name, field), field)?;
         name
     } else {
         named_volume(project, &mount.source, field)?
     };
     app.push("volume", field, format!("{name}:{}{}", mount.target, if mount.read_only { ":ro" } else { "" }));
     Ok(())
+}
+
+pub(crate) fn anonymous_name(app: &Entry, path: &str) -> String {
+    let name = format!("{}-{}", app.name, label(path));
+    if name.len() <= VOLUME_NAME_BYTES_MAX && !name.ends_with('-') { name } else { with_hash(&name, path) }
+}
+
+/// The place in the guest of an item of `volumes`, `tmpfs`, `secrets` or `configs`; `None` if it is malformed.
+pub(crate) fn target(item: &Field<'_>) -> Option<String> {
+    let text = if item.is_map() { item.get("target").or(item.get("source"))?.text() } else { item.text() }.ok()?;
+    let target = text.rfind(":/").map_or(text.as_str(), |at| &text[at + 1..]).split(':').next()?;
+    Some(target.trim_start_matches("/run/secrets/").trim_end_matches('/').to_owned())
 }
 
 fn named_volume(project: &mut Project<'_>, key: &str, user: &Field<'_>) -> Result<String> {
@@ -93,7 +108,7 @@ fn named_volume(project: &mut Project<'_>, key: &str, user: &Field<'_>) -> Resul
         return Ok(label(&name));
     }
     let name = declared.text_at("name")?.map_or_else(|| project.qualified(key), |name| label(&name));
-    let mut entry = Entry::new(name.clone(), &declared);
+    let mut entry = project.new_volume(&name, &declared);
     entry.extend(&declared)?;
     project.manifest.add("volumes", entry, &declared)?;
     Ok(name)
@@ -115,13 +130,12 @@ fn host_file(project: &mut Project<'_>, field: &Field<'_>, mount: &Mount, app: &
             field.problem("mounts a socket of the host, which no VM reaches; remove it if the service can do without")
         );
     }
-    let path = project.path(source);
+    let path = field.resolve(source);
     let Some(metadata) = path.metadata().ok().filter(|it| it.is_file()) else {
-        return Err(field.problem(format!(
-            "mounts the host's {source}, which is a folder or missing; \
-             use a named volume (`data:{target}`), single files, or an image with the files"
-        )));
+        return super::folders::mount(project, field, mount, app);
     };
+    // Released versions follow such a link, so it is not refused.
+    project.notes.extend(super::folders::check_link(field, &images::normalized(&path)).err());
     if !mount.read_only {
         project.note(field, "is copied at every start, so what the service writes to this file is lost");
     }
@@ -140,13 +154,13 @@ fn file(path: &str, mode: &str, content: &[u8]) -> Value {
 }
 
 /// The value of a secret or config.
-fn content(project: &Project<'_>, declared: &Field<'_>) -> Result<Vec<u8>> {
+pub(crate) fn content(declared: &Field<'_>) -> Result<Vec<u8>> {
     if let Some(file) = declared.get("file") {
-        return read(&project.path(&file.text()?), &file);
+        return read(&file.resolve(&file.text()?), &file);
     }
     let text = match declared.text_at("environment")? {
         Some(name) => declared
-            .variables
+            .variables()
             .get(&name)
             .cloned()
             .ok_or_else(|| declared.problem(format!("needs the variable {name}")))?,
@@ -157,7 +171,7 @@ fn content(project: &Project<'_>, declared: &Field<'_>) -> Result<Vec<u8>> {
     Ok(text.into_bytes())
 }
 
-fn source(project: &mut Project<'_>, field: &Field<'_>, keys: &keys::Keys) -> Result<String> {
+pub(crate) fn source(project: &mut Project<'_>, field: &Field<'_>, keys: &keys::Keys) -> Result<String> {
     if !field.is_map() {
         return field.text();
     }
@@ -178,7 +192,7 @@ pub(crate) fn secret(project: &mut Project<'_>, field: &Field<'_>, app: &mut Ent
         Some(name) => name,
         None => {
             let mut entry = Entry::new(project.qualified(&key), &declared);
-            entry.set("value", &declared, BASE64.encode(&content(project, &declared)?));
+            entry.set("value", &declared, BASE64.encode(&content(&declared)?));
             entry.set("encoding", &declared, "base64");
             project.manifest.add("secrets", entry, &declared)?;
             project.qualified(&key)
@@ -192,7 +206,7 @@ pub(crate) fn config(project: &mut Project<'_>, field: &Field<'_>, app: &mut Ent
     let key = source(project, field, &keys::CONFIG)?;
     let declared = project.declared("configs", &key, field)?;
     project.note_keys(&declared, &keys::DECLARED_CONFIG);
-    let content = content(project, &declared)?;
+    let content = content(&declared)?;
     let path = format!("/{}", field.text_at("target")?.unwrap_or(key).trim_start_matches('/'));
     let mode = field.text_at("mode")?.unwrap_or_else(|| "444".to_owned());
     app.push("files", field, file(&path, mode.trim_start_matches("0o"), &content));

@@ -102,3 +102,30 @@ pub(crate) fn add_alias(project: &mut Project<'_>, origin: &Field<'_>, alias: &s
         app.push("alias", origin, alias.to_lowercase());
     }
 }
+
+pub(crate) fn extra_hosts(project: &mut Project<'_>, service: &Field<'_>, app: &mut Entry) -> Result<()> {
+    let Some(hosts) = service.get("extra_hosts") else { return Ok(()) };
+    let mut lines = Vec::new();
+    for (name, field) in service.named_at("extra_hosts")? {
+        if hosts.is_map() {
+            for address in field.items() {
+                lines.push(format!("{name}={}", address.text()?));
+            }
+        } else {
+            lines.push(if name.contains('=') { name } else { name.replacen(':', "=", 1) });
+        }
+    }
+    lines.sort();
+    for line in lines {
+        if line.ends_with("=host-gateway") {
+            project.note(
+                &hosts,
+                "has `host-gateway`, which is left out: a replica may run on any node, so give the machine's address",
+            );
+        } else {
+            project.require_version_5(&hosts)?;
+            app.push("add_host", &hosts, line);
+        }
+    }
+    Ok(())
+}

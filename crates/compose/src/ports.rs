@@ -29,7 +29,7 @@ pub(crate) fn translate(project: &mut Project<'_>, service: &Field<'_>, app: &mu
         }
     }
     if let Some((port, origin)) = exposed.into_iter().chain(unpublished).find(|(port, _)| *port > 0)
-        && (project.takes_expected_port)()
+        && project.cluster.is_at_version_5()
     {
         app.set("expected_port", &origin, port);
     }

@@ -1,31 +1,44 @@
 //! What the services of one Compose file share.
 
-use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use super::field::{Field, Problem, Result};
+use super::folders::FolderUse;
 use super::keys::Keys;
-use super::manifest::Manifest;
+use super::manifest::{Entry, Manifest};
+use super::{Choice, Cluster, LocalImage, Request};
 
 const CONDITIONS: [&str; 3] = ["service_started", "service_healthy", "service_completed_successfully"];
 
+pub(crate) const VOLUME_NAME_BYTES_MAX: usize = 63;
 pub(crate) const NAME_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
 
 pub(crate) struct Project<'a> {
     pub name: String,
-    pub directory: PathBuf,
     pub root: Field<'a>,
-    pub has_image: &'a dyn Fn(&str) -> bool,
-    pub takes_expected_port: &'a dyn Fn() -> bool,
+    pub request: &'a Request,
+    pub cluster: &'a dyn Cluster,
+    /// By name.
+    pub images: BTreeMap<String, LocalImage>,
+    pub folders: Vec<FolderUse>,
+    pub choices: Vec<Choice>,
     pub manifest: Manifest,
     pub notes: BTreeSet<Problem>,
     pub problems: Vec<Problem>,
 }
 
 /// As a part of a host name.
-pub(crate) fn label(text: &str) -> String {
+#[must_use]
+pub fn label(text: &str) -> String {
     let words: Vec<_> = text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
     words.join("-").to_lowercase()
+}
+
+/// `name` with a hash of `source`, short enough for a volume.
+pub(crate) fn with_hash(name: &str, source: &str) -> String {
+    let start = name.get(..VOLUME_NAME_BYTES_MAX - 7).unwrap_or(name).trim_end_matches('-');
+    format!("{start}-{}", &blake3::hash(source.as_bytes()).to_hex()[..6])
 }
 
 /// Suggests the nearest word in `known`, a list separated by spaces, or else says to remove the word.
@@ -36,7 +49,7 @@ pub(crate) fn advice(word: &str, known: &str) -> String {
 
 pub(crate) fn name(root: &Field<'_>, directory: &Path) -> Result<String> {
     let of_directory = || directory.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let given = root.variables.get(NAME_VARIABLE).filter(|name| !name.is_empty()).cloned().or(root.text_at("name")?);
+    let given = root.variables().get(NAME_VARIABLE).filter(|name| !name.is_empty()).cloned().or(root.text_at("name")?);
     let name = label(&given.unwrap_or_else(of_directory));
     if name.is_empty() {
         return Err(root.require("services")?.problem("need a project: add `name: NAME` to the file"));
@@ -50,12 +63,26 @@ impl<'a> Project<'a> {
         format!("{}-{}", self.name, label(name))
     }
 
-    pub fn path(&self, written: &str) -> PathBuf {
-        match (written.strip_prefix("~/"), self.root.variables.get("HOME")) {
-            (Some(rest), Some(home)) => Path::new(home).join(rest),
-            // A file from Windows may have backslashes.
-            _ => self.directory.join(written.replace('\\', "/")),
+    /// The declaration of a volume that is created for this project.
+    pub fn new_volume(&self, name: &str, origin: &Field<'_>) -> Entry {
+        let mut entry = Entry::new(name.to_owned(), origin);
+        if self.cluster.is_at_version_5() {
+            entry.set("project", origin, self.name.as_str());
         }
+        entry
+    }
+
+    pub fn require_version_5(&self, field: &Field<'_>) -> Result<()> {
+        if self.cluster.is_at_version_5() {
+            Ok(())
+        } else {
+            Err(field.problem("needs cluster version 5: finish upgrading the nodes first"))
+        }
+    }
+
+    /// Has the plan say why it has this object.
+    pub fn explain(&mut self, kind: &'static str, name: &str, text: String) {
+        self.choices.push(Choice { kind, name: name.to_owned(), text });
     }
 
     pub fn note(&mut self, field: &Field<'_>, text: &str) {
@@ -106,7 +133,7 @@ impl<'a> Project<'a> {
 
     pub fn is_active(&self, service: &Field<'_>) -> Result<bool> {
         let profiles = service.texts_at("profiles")?;
-        let mut chosen = self.root.variables.get("COMPOSE_PROFILES").into_iter().flat_map(|list| list.split(','));
+        let mut chosen = self.root.variables().get("COMPOSE_PROFILES").into_iter().flat_map(|list| list.split(','));
         Ok(profiles.is_empty()
             || chosen.any(|name| name == "*" || profiles.iter().any(|profile| profile == name.trim())))
     }

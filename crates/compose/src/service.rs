@@ -6,7 +6,7 @@ use super::field::{Field, Result};
 use super::manifest::Entry;
 use super::networks::add_alias;
 use super::project::Project;
-use super::{keys, mounts, networks, ports};
+use super::{build, image_volumes, keys, mounts, networks, ports};
 
 /// A container without a limit may take all memory, but a VM needs a size.
 const MEMORY_MIB_DEFAULT: u64 = 1_024;
@@ -21,9 +21,17 @@ type Part = fn(&mut Project<'_>, &Field<'_>, &mut Entry) -> Result<()>;
 pub(crate) fn translate(project: &mut Project<'_>, name: &str, service: &Field<'_>) {
     let mut app = Entry::new(project.qualified(name), service);
     let mut outcomes = vec![project.check_keys(service, &keys::SERVICE)];
-    for part in
-        [image as Part, program, environment, health, deployment, resources, networks::translate, ports::translate]
-    {
+    for part in [
+        build::image as Part,
+        networks::extra_hosts,
+        program,
+        environment,
+        health,
+        deployment,
+        resources,
+        networks::translate,
+        ports::translate,
+    ] {
         outcomes.push(part(project, service, &mut app));
     }
     for (key, part) in [("volumes", mounts::volume as Part), ("secrets", mounts::secret), ("configs", mounts::config)] {
@@ -31,25 +39,9 @@ pub(crate) fn translate(project: &mut Project<'_>, name: &str, service: &Field<'
     }
     outcomes.push(relations(project, name, service, &mut app));
     outcomes.push(app.extend(service));
+    outcomes.push(image_volumes::add(project, service, &mut app));
     outcomes.push(project.manifest.add("apps", app, service));
     project.problems.extend(outcomes.into_iter().filter_map(Result::err));
-}
-
-fn image(project: &mut Project<'_>, service: &Field<'_>, app: &mut Entry) -> Result<()> {
-    if let Some(build) = service.get("build") {
-        if service.get("image").is_none() {
-            return Err(build.problem(
-                "is not possible: build the image yourself, push it or \
-                 run `muster image import`, and name it under `image`",
-            ));
-        }
-        project.note(&build, "is not run; the `image` is used as it is");
-    }
-    let image = service.require("image")?;
-    let name = image.text()?;
-    let is_complete = name.contains(['/', ':']) || name == metadata::IMAGE_BUILT_IN || (project.has_image)(&name);
-    app.set("image", &image, if is_complete { name } else { format!("{name}:latest") });
-    Ok(())
 }
 
 /// Takes over keys that differ only in their names. An empty value counts as none.
@@ -100,20 +92,17 @@ fn program(project: &mut Project<'_>, service: &Field<'_>, app: &mut Entry) -> R
 
 fn environment(project: &mut Project<'_>, service: &Field<'_>, app: &mut Entry) -> Result<()> {
     let given = service.get("environment");
-    let mut own = given.as_ref().map(Field::pairs).transpose()?.unwrap_or_default();
-    for (name, value) in &mut own {
-        *value = value.take().or_else(|| service.variables.get(name).cloned());
-    }
+    let own = given.as_ref().map(Field::pairs).transpose()?.unwrap_or_default();
     let known: BTreeMap<_, _> = own.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect();
     let mut values = BTreeMap::new();
     for file in service.items_at("env_file") {
         project.note_keys(&file, &keys::ENV_FILE);
         file.get("format").map_or(Ok(()), |format| project.note_value(&format, "raw"))?;
         let written = if file.is_map() { file.require("path")?.text()? } else { file.text()? };
-        let path = project.path(&written);
+        let path = file.resolve(&written);
         if path.exists() || file.flag_at("required", true)? {
             let is_raw = file.text_at("format")?.as_deref() == Some("raw");
-            let read = service.variables.read_file(&path, is_raw, &known, values);
+            let read = file.variables().read_file(&path, is_raw, &known, values);
             values = read.map_err(|error| file.problem(format!("{written} {error}")))?;
         }
     }

@@ -1,21 +1,54 @@
 //! Compose files, and the manifests or refusals that they become.
 
+use super::Request;
 use super::variables::Variables;
 
-fn translate(text: &str, files: &[(&str, &str)]) -> String {
-    let folder = tempfile::tempdir().unwrap();
-    for (name, content) in files {
-        std::fs::write(folder.path().join(name), content).unwrap();
+/// A cluster with these images, volumes, apps and mounts. Every image declares `/data` as `VOLUME`.
+pub(crate) struct Having(pub &'static [&'static str]);
+
+impl crate::Cluster for Having {
+    fn is_at_version_5(&self) -> bool {
+        true
     }
-    let environment = [("SHELL_WINS".to_owned(), "shell".to_owned())].into();
-    match super::translate(
-        &format!("name: My_Shop\n{text}"),
-        &folder.path().join("compose.yaml"),
-        environment,
-        &|_| false,
-        &|| true,
-    ) {
-        Ok(translated) => translated.map(|it| it.text + &it.notes.join("\n")).unwrap(),
+
+    fn image_volumes(&self, image: &str) -> Option<Vec<String>> {
+        self.0.contains(&image).then(|| vec!["/data".to_owned()])
+    }
+
+    fn has_volume(&self, name: &str) -> bool {
+        self.0.contains(&name)
+    }
+
+    fn app_volumes(&self, app: &str) -> Option<Vec<String>> {
+        self.0.contains(&app).then(|| self.0.iter().filter(|it| it.contains(":/")).map(ToString::to_string).collect())
+    }
+
+    fn apps_of(&self, project: &str) -> Vec<String> {
+        self.0.iter().filter(|name| name.starts_with(project)).map(ToString::to_string).collect()
+    }
+}
+
+pub(crate) fn write_files(folder: &std::path::Path, files: &[(&str, &str)]) {
+    for (name, content) in files {
+        std::fs::create_dir_all(folder.join(name).parent().unwrap()).unwrap();
+        std::fs::write(folder.join(name), content).unwrap();
+    }
+}
+
+fn translate(text: &str, files: &[(&str, &str)]) -> String {
+    translate_for(&Having(&[]), Request::default(), text, files)
+}
+
+/// The manifest with its notes and choices, or the refusal.
+fn translate_for(cluster: &Having, mut request: Request, text: &str, files: &[(&str, &str)]) -> String {
+    let folder = tempfile::tempdir().unwrap();
+    write_files(folder.path(), files);
+    request.environment = [("SHELL_WINS".to_owned(), "shell".to_owned())].into();
+    request.files = vec![(folder.path().join("compose.yaml"), format!("name: My_Shop\n{text}"))];
+    match super::translate(&request, cluster) {
+        Ok(it) => {
+            [vec![it.text], it.notes, it.choices.into_iter().map(|choice| choice.text).collect()].concat().join("\n")
+        }
         Err(error) => error.hint.unwrap_or(error.message),
     }
 }
@@ -102,14 +135,14 @@ secrets: {db_key: {file: key}}"#;
 
 #[test]
 fn all_refusals_name_their_key_and_line() {
-    let file = "services:\n  a:\n    build: .\n    volumes:\n    - ./data:/data\n    - C:\\a:/a\n    enviroment: []\n    ports: [1-3:1-2]";
+    let file = "services:\n  a:\n    build: git@a:b\n    volumes:\n    - ./data:/data:ro\n    - C:\\a:/a\n    enviroment: []\n    ports: [1-3:1-2]";
     assert_in_order(
         &translate(file, &[]),
         &[
             "line 4: `services.a.build`",
-            "muster image import",
+            "clone that repository",
             "line 6: `services.a.volumes`",
-            "`data:/data`",
+            "does not exist",
             "line 7:",
             "line 8:",
             "`environment`",
@@ -176,4 +209,77 @@ fn env_files_see_earlier_ones_and_the_environment() {
         "services: {web: {image: x, env_file: [a.env, b.env], environment: {HOST: db}, expose: [53/udp, 81-82]}}";
     let manifest = translate(file, &[("a.env", "KEY=sesame"), ("b.env", "URL=${KEY}@${HOST}")]);
     assert_in_order(&manifest, &["URL=sesame@db", r#""expected_port": 81"#]);
+}
+
+#[test]
+fn each_folder_has_its_fate() {
+    let files = [("conf/a", "1"), ("empty/.gitkeep", "")];
+    let with = |mount| format!("services: {{a: {{image: x, volumes: ['{mount}']}}}}");
+    for (mount, expected) in [
+        ("./conf:/c:ro", &[r#""folder": ["my-shop-dir-conf:/c"]"#][..]),
+        ("./x/../conf/:/c", &["my-shop-dir-conf.first:/c", "my-shop-dir-conf:/c:nocopy", "gets its files once"]),
+        ("./empty:/c", &["begins empty"]),
+        ("./db/data:/c", &["my-shop-dir-db-data:/c"]),
+        ("./db-data:/c", &["my-shop-dir-db-data-4c9143:/c"]),
+        ("./conf.d:/conf.d", &["begins empty"]),
+        ("./app.conf:/app.conf", &["does not exist"]),
+        ("../elsewhere:/c", &["--host-paths volumes"]),
+        ("/proc:/c", &["no VM reaches"]),
+    ] {
+        assert_in_order(&translate(&with(mount), &files), expected);
+    }
+    let request = Request { takes_host_paths: true, ..Request::default() };
+    assert_in_order(
+        &translate_for(&Having(&[]), request, &with("/no/such:/c"), &[]),
+        &["folder /no/such, and begins empty"],
+    );
+    let later = translate_for(&Having(&["my-shop-dir-conf"]), Request::default(), &with("./conf:/c"), &files);
+    assert!(later.contains("are not copied") && !later.contains(".first"), "{later}");
+    let shared = "services: {a: {image: x, volumes: ['./conf:/c']}, b: {image: x, volumes: ['./conf:/c:ro']}}";
+    assert_in_order(&translate(shared, &files), &["cannot be shared"]);
+}
+
+#[test]
+fn an_images_volume_is_kept_or_the_plan_says_why_not() {
+    let plan = |cluster, more| {
+        translate_for(&Having(cluster), Request::default(), &format!("services: {{a: {{image: db, {more}}}}}"), &[])
+    };
+    assert_in_order(&plan(&["db"], ""), &["my-shop-a-image-data:/data", "declares /data as VOLUME"]);
+    assert_in_order(&plan(&["db"], "scale: 2"), &["several replicas"]);
+    assert_in_order(&plan(&["db", "my-shop-a"], ""), &["has run without it"]);
+    let updated = plan(&["db", "my-shop-a", "my-shop-a-image-old:/old", "gone:/gone"], "");
+    assert_in_order(&updated, &[r#"["my-shop-a-image-data:/data","my-shop-a-image-old:/old"]"#, "data of volume gone"]);
+    for covered in ["volumes: ['./d:/data/']", "tmpfs: /data"] {
+        assert!(!plan(&["db"], covered).contains("VOLUME"), "{covered}");
+    }
+}
+
+#[test]
+fn pruning_spares_a_service_whose_profile_is_not_chosen() {
+    let file = "services: {a: {image: x}, debug: {image: x, profiles: [debug]}}";
+    let plan = |prunes| {
+        translate_for(&Having(&["my-shop-debug", "my-shop-old"]), Request { prunes, ..Request::default() }, file, &[])
+    };
+    assert_in_order(&plan(false), &["my-shop-old, which keeps running"]);
+    assert_in_order(&plan(true), &["my-shop-old", "absent"]);
+    assert!(!plan(true).contains("debug") && !plan(false).contains("absent"));
+}
+
+#[test]
+fn mistakes_in_other_files_name_those() {
+    let files = [
+        ("sub/a.yaml", "services:\n  a: {image: x, port: 1}"),
+        ("b.yaml", "services: {a: {image: y}}"),
+        ("loop.yaml", "include: [loop.yaml]"),
+    ];
+    for (file, expected) in [
+        ("include: [sub/a.yaml]", "line 2 of ./sub/a.yaml: `services.a.port`"),
+        ("include: [sub/a.yaml, b.yaml]", "is also in line 2 of ./sub/a.yaml"),
+        ("include: [loop.yaml]", "leads in a circle"),
+        ("include: [none.yaml]", "cannot read ./none.yaml"),
+        ("services: {a: {extends: b}, b: {extends: a}}", "leads in a circle"),
+        ("services: {a: {extends: {file: b.yaml, service: c}}}", "names c, which is no service"),
+    ] {
+        assert_in_order(&translate(file, &files), &[expected]);
+    }
 }

@@ -39,6 +39,11 @@ impl Variables {
         Variables { values, unset: RefCell::default(), expanded_bytes: Cell::new(0) }
     }
 
+    /// The same values for an included file, which adds its own defaults.
+    pub fn inherited(&self) -> Variables {
+        Variables::new(self.values.clone())
+    }
+
     pub fn add_defaults(&mut self, defaults: Values) {
         for (name, value) in defaults {
             self.values.entry(name).or_insert(value);

@@ -14,6 +14,11 @@ pub const APP_REVISIONS_KEPT: usize = 5;
 /// Removed replicas of an app whose consoles are kept.
 pub const APP_CONSOLES_KEPT: usize = 3;
 
+/// The maintenance page of an app.
+pub const APP_MAINTENANCE_PAGE_BYTES_MAX: usize = 64 << 10;
+
+/// Folders of one VM. Each is a disk.
+pub const VM_FOLDERS_MAX: usize = 8;
 /// All settings of one VM together. Every node keeps them in memory.
 pub const VM_SETTINGS_BYTES_MAX: usize = 256 << 10;
 

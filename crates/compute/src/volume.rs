@@ -40,6 +40,19 @@ pub struct VolumeRecord {
     /// Set until the next writer runs, or a snapshot is restored. Since cluster version 4.
     #[n(9)]
     pub unclean: Option<UncleanShutdown>,
+    /// Since cluster version 5.
+    #[n(10)]
+    pub owner: Option<VolumeOwner>,
+}
+
+/// The project for which a volume was created. Its name cannot tell, because a user's own volume may look alike.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct VolumeOwner {
+    #[n(0)]
+    pub project: String,
+    /// Its content can be made again, so it is not backed up, and goes with the project.
+    #[n(1)]
+    pub is_cache: bool,
 }
 
 /// The last writer of a volume did not power off, so the volume may lack data.
@@ -51,6 +64,16 @@ pub struct UncleanShutdown {
 }
 
 impl VolumeRecord {
+    #[must_use]
+    pub fn project(&self) -> Option<&str> {
+        Some(&self.owner.as_ref()?.project)
+    }
+
+    #[must_use]
+    pub fn is_cache(&self) -> bool {
+        self.owner.as_ref().is_some_and(|owner| owner.is_cache)
+    }
+
     #[must_use]
     pub fn snapshot(&self, name: &str) -> Option<&VolumeSnapshot> {
         self.snapshots.iter().find(|snapshot| snapshot.name == name)
@@ -102,6 +125,9 @@ pub enum VolumeChange {
         node: NodeId,
         #[n(1)]
         size_mib: u64,
+        /// Since cluster version 5.
+        #[n(2)]
+        owner: Option<VolumeOwner>,
     },
     #[n(1)]
     Clone {

@@ -10,7 +10,9 @@ use bytes::Bytes;
 use compute::app::TrafficLimits;
 use http_body_util::{Either, Full};
 use hyper::body::{Body, Incoming};
-use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, LOCATION, TRANSFER_ENCODING};
+use hyper::header::{
+    CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, LOCATION, RETRY_AFTER, TRANSFER_ENCODING,
+};
 use hyper::http::request::Parts;
 use hyper::upgrade::OnUpgrade;
 use hyper::{Request, Response, StatusCode, Version};
@@ -41,6 +43,7 @@ pub(crate) type Answer = Response<Either<Full<Bytes>, Holding<Running>>>;
 pub(crate) struct Running {
     _lease: Lease,
     _place: OwnedSemaphorePermit,
+    _counted: Option<OwnedSemaphorePermit>,
     _busy: Busy,
 }
 
@@ -119,15 +122,20 @@ impl Entrance {
         }
         let peer = Visitor { address: client.address, is_encrypted: client.is_encrypted };
         let visitor = peer.behind(&head.headers, &self.trusted_proxies);
-        let (place, uploads, limits) = {
+        let (place, counted, uploads, limits) = {
             let routes = self.routes.read();
             let target = routes.find(&host, head.uri.path()).ok_or(Refusal::NoRoute)?;
             *app = Some(target.app.clone());
-            if target.config.https_only && !visitor.is_encrypted {
-                return self.redirect(&host, authority.port().is_some(), &head);
+            let config = &target.config;
+            if config.route.redirect.is_some() || (config.https_only && !visitor.is_encrypted) {
+                return self.redirect(config, &host, authority.port_u16(), visitor.is_encrypted, &head);
+            }
+            if let Some(page) = &config.maintenance {
+                return Ok(maintenance(page.clone()));
             }
             let place = target.app.requests.clone().try_acquire_owned().map_err(|_| Refusal::Busy)?;
-            (place, target.app.uploads.clone(), target.config.limits)
+            let counted = if config.is_elastic { self.cluster.count_client(&config.app) } else { None };
+            (place, counted, target.app.uploads.clone(), config.limits)
         };
         let body = body::receive(incoming, limits, || uploads.enter(visitor.address)).await?;
         let busy = client.activity.busy();
@@ -138,13 +146,23 @@ impl Entrance {
         if headers::is_event_stream(response.headers()) {
             lease.allow_silence();
         }
-        relay(response, upgrade, Running { _lease: lease, _place: place, _busy: busy })
+        relay(response, upgrade, Running { _lease: lease, _place: place, _counted: counted, _busy: busy })
     }
 
     /// A client that has named no port came through port 80, perhaps of a load balancer, and so gets 443.
-    fn redirect(&self, host: &str, names_port: bool, head: &Parts) -> Result<Answer, Refusal> {
-        let port = if names_port { format!(":{}", self.https_port) } else { String::new() };
-        let location = format!("https://{host}{port}{}", head.uri.path_and_query().map_or("/", |it| it.as_str()));
+    fn redirect(
+        &self,
+        config: &RouteConfig,
+        host: &str,
+        port: Option<u16>,
+        is_encrypted: bool,
+        head: &Parts,
+    ) -> Result<Answer, Refusal> {
+        let scheme = if is_encrypted || config.https_only { "https" } else { "http" };
+        let host = config.route.redirect.as_deref().unwrap_or(host);
+        let port = port.map(|own| if config.https_only && !is_encrypted { self.https_port } else { own });
+        let port = port.map(|port| format!(":{port}")).unwrap_or_default();
+        let location = format!("{scheme}://{host}{port}{}", head.uri.path_and_query().map_or("/", |it| it.as_str()));
         let mut answer = text(StatusCode::PERMANENT_REDIRECT, String::new());
         answer.headers_mut().insert(LOCATION, location.try_into().map_err(|_| Refusal::BadPath)?);
         Ok(answer)
@@ -257,6 +275,15 @@ fn relay(mut response: Response<Incoming>, upgrade: Option<OnUpgrade>, running: 
     }
     headers::remove_hop_by_hop(response.headers_mut());
     Ok(response.map(|body| Either::Right(Holding { body, _held: running })))
+}
+
+/// Neither caches nor search engines keep it.
+fn maintenance(page: Bytes) -> Answer {
+    let mut answer = Response::new(Either::Left(Full::new(page)));
+    *answer.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+    let headers = [(CONTENT_TYPE, "text/html; charset=utf-8"), (CACHE_CONTROL, "no-store"), (RETRY_AFTER, "60")];
+    answer.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
+    answer
 }
 
 fn text(status: StatusCode, body: String) -> Answer {

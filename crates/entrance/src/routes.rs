@@ -23,6 +23,10 @@ pub struct RouteConfig {
     pub https_only: bool,
     pub certificate: Option<tls::Identity>,
     pub limits: TrafficLimits,
+    /// The app sleeps or scales, so its requests are counted.
+    pub is_elastic: bool,
+    /// The page that is shown in place of the app.
+    pub maintenance: Option<bytes::Bytes>,
 }
 
 pub(crate) struct App {
@@ -81,12 +85,19 @@ impl Routes {
 
     pub fn find(&self, host: &str, path: &str) -> Option<&Target> {
         let path = as_servers_read(path);
-        self.hosts.get(host)?.iter().find(|target| target.config.route.covers(&path))
+        self.search(host, |targets| targets.iter().find(|target| target.config.route.covers(&path)))
     }
 
     /// If several apps share the host, that with the shortest path decides.
     pub fn certificate(&self, host: &str) -> Option<&tls::Identity> {
-        self.hosts.get(host)?.iter().rev().find_map(|target| target.config.certificate.as_ref())
+        self.search(host, |targets| targets.iter().rev().find_map(|target| target.config.certificate.as_ref()))
+    }
+
+    /// Looks at the targets of the host itself, and then at those of its wildcard.
+    fn search<'a, T>(&'a self, host: &str, look: impl Fn(&'a [Target]) -> Option<T>) -> Option<T> {
+        let look_at = |host: &str| look(self.hosts.get(host)?);
+        look_at(host)
+            .or_else(|| look_at(&format!("*.{}", host.split_once('.').filter(|(first, _)| !first.is_empty())?.1)))
     }
 }
 

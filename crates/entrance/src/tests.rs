@@ -29,6 +29,10 @@ impl Cluster for Replicas {
         Ok(Connection::new(Box::new(near), Vec::new()))
     }
 
+    fn count_client(&self, _: &str) -> Option<tokio::sync::OwnedSemaphorePermit> {
+        None
+    }
+
     fn is_up(&self, _: NodeId) -> bool {
         true
     }
@@ -55,6 +59,8 @@ fn route(text: &str, vms: &[u64]) -> RouteConfig {
         https_only: false,
         certificate: None,
         limits: TrafficLimits::default(),
+        is_elastic: false,
+        maintenance: None,
     }
 }
 
@@ -278,5 +284,45 @@ fn an_apps_limits_hold_but_spare_its_event_streams() {
         }
         stream.write_all(b"data: late\n\n").await.unwrap();
         assert!(read_until(&mut listener, "late").await.ends_with("data: late"));
+    });
+}
+
+#[test]
+fn a_wildcard_stands_for_one_label_and_gives_way_to_exact_hosts() {
+    let configs = ["*.a.test", "*.a.test/api", "www.a.test", "docs.a.test/v1"].map(|text| route(text, &[1]));
+    let routes = crate::routes::Routes::default().successor(configs.into(), &runtime::Registry::new());
+    for (host, path, app) in [
+        ("x.a.test", "/", Some("*.a.test")),
+        ("x.a.test", "/api/1", Some("*.a.test/api")),
+        ("www.a.test", "/api", Some("www.a.test")),
+        ("docs.a.test", "/v2", Some("*.a.test")),
+        ("a.test", "/", None),
+        (".a.test", "/", None),
+        ("x.y.a.test", "/", None),
+    ] {
+        assert_eq!(routes.find(host, path).map(|target| target.config.app.as_str()), app, "{host}{path}");
+    }
+}
+
+#[test]
+fn redirects_and_maintenance_pages_need_no_replica() {
+    run(async |bench| {
+        let moved = |host, https_only| {
+            let mut config = RouteConfig { https_only, ..route(host, &[]) };
+            config.route.redirect = Some("shop".into());
+            config
+        };
+        let closed = RouteConfig { maintenance: Some("<p>Soon</p>".into()), ..route("shop", &[]) };
+        bench.entrance.set_routes(vec![moved("old", false), moved("secure", true), closed]);
+        for (host, status, end) in [
+            ("old:8080", "308", "http://shop:8080/a?b=%20\r"),
+            ("secure", "308", "https://shop/a?b=%20\r"),
+            ("shop", "503", "<p>Soon</p>"),
+        ] {
+            let mut client =
+                bench.send(&format!("POST /a?b=%20 HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n")).await;
+            let answer = read_until(&mut client, end).await;
+            assert!(answer.starts_with(&format!("HTTP/1.1 {status}")) && answer.ends_with(end), "{answer}");
+        }
     });
 }

@@ -21,6 +21,8 @@ use crate::limits::{ENTRANCE_IDLE_MAX, duration};
 #[async_trait]
 pub trait Cluster: Send + Sync {
     async fn dial(&self, endpoint: Endpoint) -> Result<Connection, NotConnected>;
+    /// Wakes the app if it sleeps, and counts a request towards its load until the permit is dropped.
+    fn count_client(&self, app: &str) -> Option<OwnedSemaphorePermit>;
     fn is_up(&self, node: NodeId) -> bool;
     /// The answer to an ACME challenge of the cluster.
     async fn challenge(&self, host: &str, token: &str) -> Option<String>;

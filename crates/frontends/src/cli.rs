@@ -321,6 +321,14 @@ pub fn fields(spec: &Spec, matches: &ArgMatches) -> Result<Map<String, Value>, O
     Ok(input)
 }
 
+/// The text of a file that is given for a field; `-` is standard input.
+///
+/// # Errors
+/// If it cannot be read, or is no text.
+pub fn read_text(spec: &Spec, field: &str, path: &str) -> Result<String, OpError> {
+    local::lines(path).map_err(|problem| as_typed(spec, OpError::field(field, problem.to_string())))
+}
+
 fn field(spec: &Spec, name: &str, schema: &Value, matches: &ArgMatches) -> Result<Option<Value>, OpError> {
     let given = |id: &str| -> Vec<String> {
         matches.try_get_many::<String>(id).ok().flatten().into_iter().flatten().cloned().collect()

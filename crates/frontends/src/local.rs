@@ -174,7 +174,7 @@ fn text(path: &str) -> Result<String, LocalError> {
 }
 
 /// Text in which every line ends in LF.
-fn lines(path: &str) -> Result<String, LocalError> {
+pub(crate) fn lines(path: &str) -> Result<String, LocalError> {
     Ok(text(path)?.replace('\r', "\n"))
 }
 

@@ -42,8 +42,11 @@ pub fn take_identity(original: &Setup, setup: &Setup) -> Result<(), Error> {
     if setup.resumed != Some(true) {
         commands::close_all();
     }
-    if original.hostname == setup.hostname && original.aliases == setup.aliases {
+    if original.hostname == setup.hostname
+        && original.aliases == setup.aliases
+        && original.extra_hosts == setup.extra_hosts
+    {
         return Ok(());
     }
-    network::set_name(&setup.hostname, setup.aliases.as_deref().unwrap_or_default())
+    network::set_names(setup)
 }

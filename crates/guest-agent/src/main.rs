@@ -24,6 +24,7 @@ mod commands;
 mod console;
 mod disks;
 mod error;
+mod folders;
 mod health;
 mod modules;
 mod namespaces;

@@ -3,6 +3,8 @@
 use std::net::Ipv4Addr;
 use std::path::Path;
 
+use guest_protocol::Setup;
+
 use crate::error::{Context, Error};
 use crate::setup::replace_file;
 use crate::sys;
@@ -22,11 +24,15 @@ const SETTINGS: [(&str, &str); 4] = [
     ("ipv6/conf/eth0/disable_ipv6", "1"),
 ];
 
-pub fn set_name(hostname: &str, aliases: &[String]) -> Result<(), Error> {
+pub fn set_names(setup: &Setup) -> Result<(), Error> {
+    let hostname = &setup.hostname;
+    let aliases = setup.aliases.as_deref().unwrap_or_default();
+    let others: String =
+        setup.extra_hosts.iter().flatten().map(|(name, address)| format!("{address}\t{name}\n")).collect();
     rustix::system::sethostname(hostname.as_bytes()).cannot("set the host name")?;
     let names = [&[hostname.to_owned()], aliases].concat().join(" ");
     write("/etc/hostname", &format!("{hostname}\n"));
-    write("/etc/hosts", &format!("127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost\n{ADDRESS}\t{names}\n"));
+    write("/etc/hosts", &format!("127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost\n{ADDRESS}\t{names}\n{others}"));
     Ok(())
 }
 
@@ -37,8 +43,8 @@ fn write(path: &str, content: &str) {
     }
 }
 
-pub fn configure(hostname: &str, aliases: &[String]) -> Result<(), Error> {
-    set_name(hostname, aliases)?;
+pub fn configure(setup: &Setup) -> Result<(), Error> {
+    set_names(setup)?;
     write("/etc/resolv.conf", &format!("nameserver {GATEWAY}\n"));
     for (name, value) in SETTINGS {
         let _ = std::fs::write(format!("/proc/sys/net/{name}"), value);

@@ -1,5 +1,6 @@
 //! Makes the guest what the host asks for.
 
+use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::{PermissionsExt, chown};
@@ -12,7 +13,7 @@ use crate::error::{Context, Error};
 use crate::spawn::setup_failed;
 use crate::threads::Monitor;
 use crate::users::User;
-use crate::{cloning, is_init, network, program, root, secrets, volumes};
+use crate::{cloning, folders, is_init, network, program, root, secrets, volumes};
 
 /// Servers expect more than the kernel's 1,024.
 const OPEN_FILES: Rlimit = Rlimit { current: Some(65_536), maximum: Some(1 << 20) };
@@ -55,7 +56,7 @@ pub fn apply(mut setup: Setup) {
 fn prepare_system(setup: &Setup) -> Result<(), Error> {
     if is_init() {
         root::switch(setup.root)?;
-        network::configure(&setup.hostname, setup.aliases.as_deref().unwrap_or_default())?;
+        network::configure(setup)?;
     }
     let _ = setrlimit(Resource::Nofile, OPEN_FILES);
     Ok(())
@@ -64,7 +65,7 @@ fn prepare_system(setup: &Setup) -> Result<(), Error> {
 fn prepare_files(setup: &Setup) -> Result<(), Error> {
     // An unknown user is reported when the program starts: one of the files may still define it.
     let user = User::find(&setup.program.user).or_else(|_| User::find(""))?;
-    volumes::mount_all(&setup.volumes, &user)?;
+    let unsealed = mount_disks(setup, &user)?;
     let workdir = Path::new("/").join(&setup.program.workdir);
     if !workdir.exists() {
         let created = fs::create_dir_all(&workdir).and_then(|()| chown(&workdir, Some(user.uid), Some(user.gid)));
@@ -76,7 +77,26 @@ fn prepare_files(setup: &Setup) -> Result<(), Error> {
             .and_then(|()| fs::set_permissions(&file.path, Permissions::from_mode(file.mode)))
             .cannot(format_args!("write {}", file.path))?;
     }
-    secrets::write_files(setup, &user)
+    secrets::write_files(setup, &user)?;
+    unsealed.into_iter().try_for_each(folders::seal)
+}
+
+/// Returns the paths of the read-only folders.
+fn mount_disks<'a>(setup: &'a Setup, user: &User) -> Result<Vec<&'a str>, Error> {
+    let folders = setup.folders.as_deref().unwrap_or_default();
+    // In this order, a mount comes before those inside it.
+    let paths: BTreeSet<_> = setup.volumes.iter().map(|volume| &volume.path).chain(folders).collect();
+    let mut read_only = Vec::new();
+    for path in paths {
+        let folder = folders.iter().position(|other| other == path);
+        if let Some((index, volume)) = (0..).zip(&setup.volumes).find(|(_, volume)| volume.path == *path) {
+            volumes::mount(index, volume, folder.map(folders::open).transpose()?.as_deref(), user)?;
+        } else if let Some(index) = folder {
+            folders::mount(index, path, user)?;
+            read_only.push(path.as_str());
+        }
+    }
+    Ok(read_only)
 }
 
 /// Also replaces a link, which in an image often leads nowhere.

@@ -21,20 +21,16 @@ struct Mounted {
     frozen_until: Option<Instant>,
 }
 
-pub fn mount_all(volumes: &[Volume], user: &User) -> Result<(), Error> {
-    let mut volumes: Vec<_> = (0..).zip(volumes).collect();
-    // One may lie inside another.
-    volumes.sort_unstable_by_key(|(_, volume)| volume.path.len());
-    for (index, volume) in volumes {
-        let covered = File::open(&volume.path).ok();
-        let top = disks::mount(&serial(index), &volume.path, volume.read_only)?;
-        // An earlier agent of a whole system may have left it frozen.
-        let _ = sys::thaw(&top);
-        if !volume.read_only {
-            new_volume::prepare(volume, covered.as_ref(), user).cannot(format_args!("prepare {}", volume.path))?;
-        }
-        MOUNTED.lock().push(Mounted { index, volume: volume.clone(), top, frozen_until: None });
+/// A new volume gets the files of `folder`, if it has one.
+pub fn mount(index: u32, volume: &Volume, folder: Option<&str>, user: &User) -> Result<(), Error> {
+    let covered = File::open(&volume.path).ok();
+    let top = disks::mount(&serial(index), &volume.path, volume.read_only)?;
+    // An earlier agent of a whole system may have left it frozen.
+    let _ = sys::thaw(&top);
+    if !volume.read_only {
+        new_volume::prepare(volume, covered.as_ref(), folder, user).cannot(format_args!("prepare {}", volume.path))?;
     }
+    MOUNTED.lock().push(Mounted { index, volume: volume.clone(), top, frozen_until: None });
     Ok(())
 }
 

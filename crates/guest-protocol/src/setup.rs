@@ -2,6 +2,9 @@
 
 use minicbor::{Decode, Encode};
 
+/// An image that was made from a folder has its files here, where no import takes them for an archive of layers.
+pub const FOLDER_IN_IMAGE: &str = ".muster-folder";
+
 /// Everything that the agent needs to know.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct Setup {
@@ -40,6 +43,12 @@ pub struct Setup {
     /// The guest is the VM that was suspended, and so keeps its commands.
     #[n(24)]
     pub resumed: Option<bool>,
+    /// The paths of the disks `folder0`, `folder1`, and so on.
+    #[n(25)]
+    pub folders: Option<Vec<String>>,
+    /// Names of other machines in its `/etc/hosts`.
+    #[n(26)]
+    pub extra_hosts: Option<Vec<(String, std::net::IpAddr)>>,
 }
 
 /// A secret of the program.

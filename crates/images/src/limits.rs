@@ -24,3 +24,7 @@ pub const RESERVE_BYTES: u64 = 1 << 30;
 pub const REGISTRY_RETRY_MAX: Duration = Duration::from_secs(60);
 /// How long a registry is tried that has not answered at all.
 pub const REGISTRY_CONTACT_MAX: Duration = Duration::from_secs(5);
+/// The files of a mounted folder or a build's context together.
+pub const FOLDER_BYTES_MAX: u64 = 4 << 30;
+/// Files, links and folders in one of those.
+pub const FOLDER_FILES_MAX: usize = 200_000;

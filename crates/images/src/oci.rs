@@ -98,6 +98,16 @@ struct Defaults {
     working_dir: Option<String>,
     stop_signal: Option<String>,
     healthcheck: Option<Healthcheck>,
+    volumes: Option<serde_json::Value>,
+}
+
+/// The keys of `Volumes` as plain absolute paths.
+fn volume_paths(volumes: &serde_json::Value) -> Option<Vec<String>> {
+    let plain = |path: &String| {
+        path.split('/').filter(|name| !matches!(*name, "" | ".")).flat_map(|name| ["/", name]).collect::<String>()
+    };
+    let paths: BTreeSet<_> = volumes.as_object()?.keys().map(plain).filter(|path| !path.is_empty()).collect();
+    (!paths.is_empty()).then(|| paths.into_iter().collect())
 }
 
 /// Docker's extension of the configuration. Times are in nanoseconds, and 0 means the default.
@@ -147,6 +157,7 @@ pub(crate) fn config(file: &Section, layers: usize) -> Result<(ImageConfig, Vec<
     let defaults = file.config.unwrap_or_default();
     let config = ImageConfig {
         template: None,
+        volumes: defaults.volumes.as_ref().and_then(volume_paths),
         entrypoint: defaults.entrypoint.unwrap_or_default(),
         command: defaults.cmd.unwrap_or_default(),
         env: defaults.env.unwrap_or_default(),
@@ -155,7 +166,7 @@ pub(crate) fn config(file: &Section, layers: usize) -> Result<(ImageConfig, Vec<
         stop_signal: defaults.stop_signal.unwrap_or_default(),
         health: defaults.healthcheck.and_then(Healthcheck::check).map(Box::new),
     };
-    let lists = [&config.entrypoint, &config.command, &config.env].into_iter().flatten();
+    let lists = [&config.entrypoint, &config.command, &config.env].into_iter().chain(&config.volumes).flatten();
     let texts = lists
         .chain([&config.user, &config.workdir, &config.stop_signal])
         .chain(config.health.iter().map(|it| &it.command));

@@ -8,7 +8,7 @@ pub const EVENTS: &[(&str, &str)] = &[
     ("app.deployed", "all replicas of a new revision are ready"),
     ("app.deploying", "an app has a new revision, whose roll-out begins"),
     ("app.failed", "a revision did not become ready, and is rolled back if an earlier one did"),
-    ("app.scaled", "the number of an app's replicas was set"),
+    ("app.scaled", "the number of an app's replicas was set, or it has scaled, fallen asleep or woken"),
     ("backup.created", "a backup is complete"),
     ("backup.failed", "a backup could not be completed"),
     ("backup.restored", "what `muster backup restore` brought back is available"),

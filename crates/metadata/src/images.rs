@@ -142,13 +142,16 @@ impl Metadata {
         }
     }
 
-    /// The VMs that boot imported images, now or after a rollback.
+    /// The VMs that boot or mount imported images, now or after a rollback.
     pub fn image_users(&self) -> impl Iterator<Item = (&VmRecord, &ImageRef)> {
         self.vms.values().flat_map(|vm| {
-            let current = vm.spec.imported_image();
-            let previous = vm.previous_spec().and_then(compute::VmSpec::imported_image);
-            let other = previous.filter(|previous| current.is_none_or(|current| current.digest != previous.digest));
-            current.into_iter().chain(other).chain(vm.suspended()).map(move |image| (vm, image))
+            let all = vm
+                .spec
+                .images()
+                .chain(vm.previous_spec().into_iter().flat_map(compute::VmSpec::images))
+                .chain(vm.suspended());
+            let mut seen = BTreeSet::new();
+            all.filter(move |image| seen.insert(&image.digest)).map(move |image| (vm, image))
         })
     }
 
@@ -162,7 +165,8 @@ impl Metadata {
         let deployed = revisions
             .map(|revision| &revision.spec.vm)
             .chain(self.jobs.values().map(|job| &job.spec.vm))
-            .filter_map(compute::VmSpec::imported_image);
+            .flat_map(compute::VmSpec::images)
+            .filter(|_| !planted(Plant::ImagesOfRevisionsNotNeeded));
         named.chain(booted).chain(deployed).chain(staged).map(|image| (image.digest.as_str(), image)).collect()
     }
 

@@ -289,11 +289,16 @@ impl Command {
                         row(V4, BOUNDED.plus(events_bytes), Accept, &[])
                     }
                 }
+                AppChange::Autoscale { .. } | AppChange::Wake(_) | AppChange::Maintain(None) => {
+                    row(ClusterVersion::V5, BOUNDED, Accept, &[])
+                }
+                AppChange::Maintain(Some(_)) => row(ClusterVersion::V5, UNBOUNDED, Refuse, &[]),
                 AppChange::Scale(_) | AppChange::Delete | AppChange::Checked { .. } | AppChange::Drained(_) => {
                     row(V4, BOUNDED, Accept, &[])
                 }
             },
             Command::ChangeVolume { change, .. } => match change {
+                VolumeChange::Create { owner: Some(_), .. } => row(ClusterVersion::V5, UNBOUNDED, Refuse, &[]),
                 VolumeChange::Create { .. }
                 | VolumeChange::Clone { .. }
                 | VolumeChange::Grow(_)
@@ -390,6 +395,7 @@ impl Command {
                         let cost = UNBOUNDED.plus(partitions_bytes(name, *partitions, *replication_factor));
                         row(V3, cost, Refuse, &[CreatesPartitions])
                     }
+                    RestorePart::Volume { owner: Some(_), .. } => row(ClusterVersion::V5, UNBOUNDED, Refuse, &[]),
                     RestorePart::Volume { .. } => row(V3, UNBOUNDED, Refuse, &[]),
                     RestorePart::Image(image) => row(image.since(), UNBOUNDED, Refuse, &[]),
                     RestorePart::ImageName(_, record) => row(record.image.since(), UNBOUNDED, Refuse, &[]),

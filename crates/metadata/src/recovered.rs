@@ -170,6 +170,10 @@ impl Metadata {
     fn recover_apps(&mut self, losses: &Losses) {
         for name in self.apps.keys().cloned().collect::<Vec<_>>() {
             let app = &mut self.apps[&name];
+            if app.is_asleep() && app.replicas.is_empty() {
+                continue;
+            }
+            app.scaled = None;
             let survivors = app.replicas.iter().filter(|(vm, replica)| !replica.retired && !losses.vms.contains(vm));
             app.count = app.count.min(survivors.count() as u32);
         }

@@ -19,6 +19,11 @@ impl Metadata {
             let message = format!("the image {} was just deleted or replaced", spec.image);
             return refuse(ErrorCode::NotFound, message);
         }
+        if let Some(folder) =
+            spec.folders().iter().find(|it| !self.needed_images().contains_key(it.image.digest.as_str()))
+        {
+            return refuse(ErrorCode::NotFound, format!("the image {} was just deleted or replaced", folder.name));
+        }
         if let Some(lease) = spec.owner().filter(|lease| !self.kv.leases.contains_key(lease)) {
             return refuse(ErrorCode::NotFound, no_lease(lease));
         }

@@ -130,7 +130,9 @@ impl Metadata {
 
     pub(crate) fn change_volume(&mut self, context: Context, name: &str, change: &VolumeChange) -> Applied {
         let mut volume = match change {
-            VolumeChange::Create { node, size_mib } => self.new_volume(context, name, *node, *size_mib),
+            VolumeChange::Create { node, size_mib, owner } => {
+                self.new_volume(context, name, *node, *size_mib).map(|new| VolumeRecord { owner: owner.clone(), ..new })
+            }
             VolumeChange::Clone { source, snapshot } => self.new_clone(context, name, source, snapshot.as_deref()),
             _ => self.find_volume(name).and_then(|volume| self.check_change(volume, change).map(|()| volume.clone())),
         }?;
@@ -174,6 +176,7 @@ impl Metadata {
             failure: None,
             succeeded: None,
             unclean: None,
+            owner: None,
         })
     }
 

@@ -67,7 +67,7 @@ fn set_quotas() -> Command {
 
 fn volume_changes() -> [VolumeChange; 7] {
     [
-        VolumeChange::Create { node: NodeId(1), size_mib: 64 },
+        VolumeChange::Create { node: NodeId(1), size_mib: 64, owner: None },
         VolumeChange::Snapshot("old".into()),
         VolumeChange::Grow(128),
         VolumeChange::Restore("old".into()),
@@ -82,6 +82,7 @@ fn volumes() {
     let mut fixtures = Fixtures::of(CRATE, "volumes");
     fixtures.each(|_| ClusterVersion::V3, &volume_changes());
     let record = compute::VolumeRecord {
+        owner: None,
         id: 1,
         name: "name".into(),
         node: NodeId(2),
@@ -293,6 +294,7 @@ fn schemas() {
 
 fn image_changes() -> [metadata::ImageChange; 3] {
     let config = compute::ImageConfig {
+        volumes: None,
         template: None,
         health: None,
         entrypoint: vec!["entry".into()],

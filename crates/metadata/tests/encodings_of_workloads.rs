@@ -17,6 +17,33 @@ const CRATE: &str = env!("CARGO_MANIFEST_DIR");
 const V4: ClusterVersion = ClusterVersion::V4;
 const GUEST: StartId = StartId { vm: VmId(5), epoch: VmEpoch(6), incarnation: VmIncarnation(7) };
 
+fn app_of_a_project() -> AppSpec {
+    let config = compute::ImageConfig { volumes: Some(vec!["/data".into()]), ..Default::default() };
+    let image = compute::ImageRef { digest: "digest".into(), kind: compute::ImageKind::Container, bytes: 1, config };
+    let mut vm = vm_spec();
+    let options = vm.options.get_or_insert_default();
+    options.disks.folders = Some(vec![compute::FolderMount { name: "conf".into(), image, path: "/conf".into() }]);
+    options.disks.volumes = vec![compute::VolumeMount {
+        name: "data".into(),
+        id: 2,
+        path: "/data".into(),
+        read_only: false,
+        nocopy: Some(true),
+    }];
+    options.program.extra_hosts = Some(vec![("db".into(), [192, 0, 2, 1].into())]);
+    let scaling = compute::app::scaling::Scaling {
+        sleep_after_ms: Some(3),
+        replicas_max: Some(4),
+        target_requests: Some(5),
+        target_cpu: Some(6),
+        target_lag: Some(7),
+        group: Some("group".into()),
+        topics: vec!["topic".into()],
+    };
+    let route = compute::app::Route { host: "*.a.test".into(), path: String::new(), redirect: Some("a.test".into()) };
+    AppSpec { scaling: Some(Box::new(scaling)), routes: vec![route], ..AppSpec::new(vm) }
+}
+
 #[test]
 fn apps() {
     let spec = AppSpec {
@@ -41,10 +68,15 @@ fn apps() {
         AppChange::Advance { version: 4, steps: steps.to_vec() },
         AppChange::Checked { start: GUEST, problem: Some("why".into()) },
         AppChange::Drained(GUEST),
+        AppChange::Autoscale { version: 4, scaled: compute::app::scaling::Scaled { count: 2, reason: "why".into() } },
+        AppChange::Wake("why".into()),
+        AppChange::Maintain(Some("page".into())),
     ];
     let mut fixtures = Fixtures::of(CRATE, "apps");
-    fixtures.each(|_| V4, &changes);
+    fixtures.each(|change| Command::ChangeApp { name: "app".into(), change: change.clone() }.since(), &changes);
     fixtures.all_covered(&steps);
+    let of_a_project = app_of_a_project();
+    fixtures.value(of_a_project.since(), "of-a-project", &of_a_project);
     let limits = compute::app::TrafficLimits {
         body_bytes_max: Some(1),
         response_timeout_ms: Some(2),

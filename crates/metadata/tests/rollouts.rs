@@ -91,7 +91,7 @@ impl World {
 #[test]
 fn a_writer_ends_first_and_its_time_does_not_count() {
     let mut world = World::new();
-    let mount = VolumeMount { name: "data".into(), id: 1, path: "/data".into(), read_only: false };
+    let mount = VolumeMount { name: "data".into(), id: 1, path: "/data".into(), read_only: false, nocopy: None };
     world.state.vms[&OLD].spec.options.as_mut().unwrap().disks.volumes.push(mount);
     world.deploy(1, 2);
     assert_eq!(world.steps(), [Step::Retire(OLD)]);

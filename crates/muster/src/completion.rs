@@ -42,6 +42,7 @@ const KINDS: &[Kind] = &[
     named("node", "node.list", "nodes"),
     named("schema", "schema.list", "subjects"),
     named("secret", "secret.list", "secrets"),
+    named("project", "project.list", "projects"),
     named("template", "template.list", "templates"),
     named("topic", "topic.list", "topics"),
     named("user", "user.list", "users"),

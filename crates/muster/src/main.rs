@@ -6,6 +6,7 @@
 mod activity;
 mod agents;
 mod apply;
+mod build;
 mod client;
 mod client_config;
 mod command;
@@ -86,6 +87,7 @@ fn main() -> ExitCode {
         Some(("dev", args)) => dev::run(args),
         Some(("demo", args)) => demo::run(args),
         Some(("apply", args)) => apply::run(args),
+        Some(("image", args)) if args.subcommand_name() == Some("build") => build::run(args),
         Some(("sql", args)) => sql::run(args),
         Some(("topic", args)) if args.subcommand_name() == Some("export") => sql::export(args),
         Some(("mcp", args)) => agents::run(args),

@@ -105,6 +105,7 @@ fn carry_out(
     {
         *image = image::ensure(client, image, format)?;
     }
+    image::folder::import_typed(client, input.get_mut("folder"), format)?;
     let outcome = match spec.name {
         "image.pull" | "image.import" => image::run(client, spec, input, format),
         "user.client-config" if input["for"] == "librdkafka" && format == Format::Human => {

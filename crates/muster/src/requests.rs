@@ -277,6 +277,21 @@ requests! {
     "app.wait" -> AppStep;
     struct AppProgress<'a> { name: &'a str }
 
+    "app.inspect" -> operations::outputs::AppDetails;
+    struct AppInspect<'a> { name: &'a str }
+
+    "project.inspect" -> operations::outputs::ProjectView;
+    struct ProjectInspect<'a> { name: &'a str }
+
+    "volume.create" -> IgnoredAny;
+    struct VolumeCreateCache<'a> { name: &'a str, size: &'a str, project: &'a str, cache: bool }
+
+    "volume.delete" -> IgnoredAny;
+    struct VolumeDelete<'a> { name: &'a str }
+
+    "volume.inspect" -> operations::outputs::VolumeDetails;
+    struct VolumeInspect<'a> { name: &'a str }
+
     "vm.inspect" -> VmDetails;
     struct VmInspect<'a> { name: &'a str }
 

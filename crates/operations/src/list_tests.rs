@@ -35,12 +35,12 @@ fn every_list_continues_where_its_answer_ended() {
     let world = World::new(1);
     for n in 0..5 {
         register(&world, format!("s{n}"));
-        let change = compute::VolumeChange::Create { node: base::NodeId(1), size_mib: 16 };
+        let change = compute::VolumeChange::Create { node: base::NodeId(1), size_mib: 16, owner: None };
         world.apply(Command::ChangeVolume { name: format!("v{n}"), change });
         put(&world, &format!("app/{n}"), 1);
         world.value("topic.create", json!({ "name": format!("t{n}") })).unwrap();
         world.value("vm.create", json!({ "name": format!("vm{n}") })).unwrap();
-        world.value("app.deploy", json!({ "name": format!("app{n}") })).unwrap();
+        world.value("app.deploy", json!({ "name": format!("p{n}-app"), "project": format!("p{n}") })).unwrap();
         world.value("job.create", json!({ "name": format!("job{n}"), "command": ["true"] })).unwrap();
         world.value("job.run", json!({ "name": "job0" })).unwrap();
         world.value("lock.acquire", json!({ "name": format!("lock {n}") })).unwrap();
@@ -86,6 +86,7 @@ fn every_list_continues_where_its_answer_ended() {
             "kv.list",
             "lease.list",
             "lock.list",
+            "project.list",
             "schema.list",
             "topic.list",
             "vm.list",

@@ -2,6 +2,7 @@
 
 pub use crate::access::Login as IssuedLogin;
 pub use crate::access::whoami::Output as Caller;
+pub use crate::app::inspect::Output as AppDetails;
 pub use crate::app::view::{AppView, ReplicaView};
 pub use crate::app::wait::Progress as AppStep;
 pub use crate::cluster::status::Output as ClusterStatus;
@@ -18,6 +19,7 @@ pub use crate::lease::grant::Output as GrantedLease;
 pub use crate::manifest::plan::Output as Plan;
 pub use crate::node::Addresses;
 pub use crate::node::list::NodeView;
+pub use crate::project::ProjectView;
 pub use crate::sql::query::{Item as QueryItem, Progress as QueryProgress, ResultColumn, Summary as QuerySummary};
 pub use crate::sso::start::Output as StartedLogin;
 pub use crate::token::create::Output as JoinToken;
@@ -28,5 +30,7 @@ pub use crate::vm::inspect::Output as VmDetails;
 pub use crate::vm::phase::{ReportedPhase, VmPhase};
 pub use crate::vm::settings_view::SettingsView;
 pub use crate::vm::wait::Step as VmStep;
+pub use crate::volume::VolumeView;
+pub use crate::volume::inspect::Output as VolumeDetails;
 
 pub use records::RecordView;

@@ -10,6 +10,6 @@ mod view;
 
 pub use self::encoding::{Encoding, plain_text};
 pub use self::partitioner::partition_of;
-pub use self::read::{extent_of, read_partition, visible_records};
+pub use self::read::{extent_of, is_hidden, read_partition, visible_records};
 pub use self::samples::{sample_at, sample_of, sample_record};
 pub use self::view::{Decoded, DecodedRecord, HeaderView, RecordView};

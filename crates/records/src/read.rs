@@ -27,8 +27,13 @@ pub fn visible_records(
     header: &BatchHeader,
     batch: &Bytes,
 ) -> Result<Vec<(i64, Record)>, BatchError> {
-    let hidden = header.is_control() || read.aborted.iter().flatten().any(|aborted| aborted.includes(header));
-    if hidden { Ok(Vec::new()) } else { decode_batch(batch) }
+    if is_hidden(read, header) { Ok(Vec::new()) } else { decode_batch(batch) }
+}
+
+/// Whether a batch of `read` ends a transaction or belongs to an aborted one.
+#[must_use]
+pub fn is_hidden(read: &PartitionBatches, header: &BatchHeader) -> bool {
+    header.is_control() || read.aborted.iter().flatten().any(|aborted| aborted.includes(header))
 }
 
 /// `None` if the partition is gone, or its leader is too old to tell.

@@ -234,6 +234,8 @@ pub struct SimConfig {
     pub failover: bool,
     /// With `background`: its only users deploy an app and connect to it.
     pub apps: bool,
+    /// With `background`: its only users visit an app that sleeps and scales, and write to its topic.
+    pub sleep: bool,
     /// With `background`: its only users run jobs and read a share group.
     pub batch: bool,
     /// With `background`: nodes write their history, and its only user reads it and restarts a VM.
@@ -273,6 +275,7 @@ impl SimConfig {
             reassignments: false,
             failover: false,
             apps: false,
+            sleep: false,
             batch: false,
             history: false,
             queries: false,

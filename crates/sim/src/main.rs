@@ -152,6 +152,9 @@ struct WorldArgs {
     /// With --background: its only users deploy an app and connect to it.
     #[arg(long, requires = "background")]
     apps: bool,
+    /// With --background: its only users visit an app that sleeps and scales, and write to its topic.
+    #[arg(long, requires = "background", conflicts_with_all = ["apps", "batch", "history", "queries"])]
+    sleep: bool,
     /// With --background: its only users run jobs and read a share group.
     #[arg(long, requires = "background", conflicts_with = "apps")]
     batch: bool,
@@ -191,6 +194,7 @@ impl WorldArgs {
             reassignments,
             failover,
             apps,
+            sleep,
             batch,
             history,
             queries,
@@ -214,6 +218,7 @@ impl WorldArgs {
             reassignments,
             failover,
             apps,
+            sleep,
             batch,
             history,
             queries,

@@ -161,6 +161,10 @@ const OF_FAILOVER: &[Plant] = &[
     Plant::GuestsJudgedByOldTables,
 ];
 
+/// Mistakes that only runs with a sleeping app can show.
+const OF_SLEEP: &[Plant] =
+    &[Plant::WakeLost, Plant::SilentNodeCountsAsIdle, Plant::SleeperHasNoOffset, Plant::ImagesOfRevisionsNotNeeded];
+
 /// Mistakes that only runs with apps can show.
 const OF_APPS: &[Plant] = &[
     Plant::OldReplicaRetiredEarly,
@@ -256,6 +260,18 @@ impl SimConfig {
                 clients: Some(0),
                 background: true,
                 batch: true,
+                plant: Some(mistake),
+                ..SimConfig::new(seed)
+            };
+        }
+        if matches!(mistake, Mistake::Code(plant) if OF_SLEEP.contains(&plant)) {
+            let faults = FaultSet([Fault::Transfer, Fault::Partition].into());
+            return SimConfig {
+                seconds: 60,
+                faults,
+                clients: Some(0),
+                background: true,
+                sleep: true,
                 plant: Some(mistake),
                 ..SimConfig::new(seed)
             };

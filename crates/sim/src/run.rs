@@ -143,6 +143,7 @@ pub fn replay_command(cfg: &SimConfig) -> String {
         reassignments,
         failover,
         apps,
+        sleep,
         batch,
         history,
         queries,
@@ -179,6 +180,9 @@ pub fn replay_command(cfg: &SimConfig) -> String {
     }
     if *batch {
         command += " --batch";
+    }
+    if *sleep {
+        command += " --sleep";
     }
     if *apps {
         command += " --apps";

@@ -52,6 +52,14 @@ fn apps_are_updated_and_drained_under_faults() {
     }
 }
 
+#[test]
+fn apps_sleep_wake_and_scale_under_faults() {
+    let stats = check(&SimConfig { seconds: 40, sleep: true, clients: Some(0), ..config(64_000) }, 3);
+    for what in ["clients of sleeping apps", "apps grown and put to sleep"] {
+        assert!(stats.background.contains_key(what), "no {what}:\n{stats}");
+    }
+}
+
 fn with_jobs(seed: u64) -> SimConfig {
     SimConfig { seconds: 20, batch: true, clients: Some(0), ..config(seed) }
 }

@@ -11,6 +11,7 @@
 mod apache_kafka;
 mod binary;
 mod buckets;
+pub mod builds;
 mod cluster;
 mod enclave;
 mod exposition;

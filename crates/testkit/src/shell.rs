@@ -17,19 +17,26 @@ const PATIENCE: Duration = Duration::from_secs(180);
 pub struct Shell {
     folder: PathBuf,
     prelude: String,
+    patience: Duration,
 }
 
 impl Shell {
     #[must_use]
     pub fn new(folder: &Folder, node: &Node) -> Shell {
         let prelude = format!("muster() {{ \"$MUSTER_BIN\" \"$@\"; }}; exec 2>&1; export MUSTER_API={}", node.api);
-        Shell { folder: folder.path().to_owned(), prelude }
+        Shell { folder: folder.path().to_owned(), prelude, patience: PATIENCE }
     }
 
     /// A shell that also runs `prelude` before each script.
     #[must_use]
     pub fn with(&self, prelude: &str) -> Shell {
         Shell { prelude: format!("{}\n{prelude}", self.prelude), ..self.clone() }
+    }
+
+    /// A shell whose scripts may take this long.
+    #[must_use]
+    pub fn with_patience(self, patience: Duration) -> Shell {
+        Shell { patience, ..self }
     }
 
     /// Starts commands in the background.
@@ -40,7 +47,7 @@ impl Shell {
     /// Runs commands, and returns both of their outputs.
     pub fn run(&self, script: &str) -> anyhow::Result<String> {
         let logs = tempfile::tempdir()?;
-        let ended = Process::start(&mut self.command(script)?, "sh", logs.path())?.wait(PATIENCE)?;
+        let ended = Process::start(&mut self.command(script)?, "sh", logs.path())?.wait(self.patience)?;
         ensure!(ended.status.success(), "`{script}` failed: {}", ended.text());
         Ok(String::from_utf8(ended.stdout)?)
     }
@@ -53,7 +60,7 @@ impl Shell {
 
     /// Repeats the script until it says so.
     pub fn soon_says(&self, script: &str, expect: &str) -> anyhow::Result<()> {
-        wait_until(PATIENCE / 3, script, || self.says(script, expect))
+        wait_until(self.patience / 3, script, || self.says(script, expect))
     }
 
     pub fn fails(&self, command: &str, expect: &str) -> anyhow::Result<()> {

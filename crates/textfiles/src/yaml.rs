@@ -19,8 +19,16 @@ pub struct Node {
     /// Of a field, the line of its key.
     pub line: usize,
     pub content: Arc<Content>,
+    pub tag: Option<Tag>,
     /// Levels below it.
     height: usize,
+}
+
+/// Compose's instructions for merging a value with that of an earlier file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Tag {
+    Reset,
+    Override,
 }
 
 pub enum Content {
@@ -38,7 +46,7 @@ impl Node {
             Content::Map(fields) => fields.values().map(|field| field.height + 1).max(),
             Content::Null | Content::Text(_) => None,
         };
-        Node { line, content: Arc::new(content), height: below.unwrap_or(0) }
+        Node { line, content: Arc::new(content), tag: None, height: below.unwrap_or(0) }
     }
 
     /// The line of a path such as `topics[1].config.retention.ms`, or of as much of it as there is.
@@ -68,12 +76,24 @@ pub fn at_line(line: usize, problem: impl std::fmt::Display) -> OpError {
 /// # Errors
 /// If it is malformed or too large, with the line.
 pub fn read(text: &str) -> Result<Node, OpError> {
+    read_document(text, false)
+}
+
+/// The same, but a value may have a [`Tag`].
+///
+/// # Errors
+/// As [`read`].
+pub fn read_tagged(text: &str) -> Result<Node, OpError> {
+    read_document(text, true)
+}
+
+fn read_document(text: &str, takes_tags: bool) -> Result<Node, OpError> {
     // The parser would take it for the end of the file.
     if let Some(index) = text.lines().position(|line| line.contains('\0')) {
         return Err(at_line(index + 1, "this is not text"));
     }
     let events = Parser::new_from_str(text.trim_start_matches('\u{feff}'));
-    let (mut reader, mut root) = (Reader { events, anchors: BTreeMap::new(), bytes: 0 }, None);
+    let (mut reader, mut root) = (Reader { events, anchors: BTreeMap::new(), bytes: 0, takes_tags }, None);
     while let Some(document) = reader.node(0).map_err(|error| with_invisible_cause(error, text))? {
         let line = document.line;
         if !matches!(*document.content, Content::Null) && root.replace(document).is_some() {
@@ -99,6 +119,7 @@ struct Reader<'a> {
     anchors: BTreeMap<usize, (Node, usize)>,
     /// The expanded size so far.
     bytes: usize,
+    takes_tags: bool,
 }
 
 impl Reader<'_> {
@@ -108,31 +129,41 @@ impl Reader<'_> {
             let (event, span) =
                 event.map_err(|error| at_line(error.marker().line(), format!("this is not YAML: {}", error.info())))?;
             let (line, before) = (span.start.line(), self.bytes);
+            let tag = self.tag(&event, line)?;
             let (anchor, content) = match event {
                 Event::SequenceEnd { .. } | Event::MappingEnd { .. } | Event::StreamEnd { .. } => break,
                 Event::Alias { anchor_id, .. } => return self.alias(line, depth, anchor_id).map(Some),
-                Event::Scalar { value, style, anchor_id, tag: None, .. } => {
+                Event::Scalar { value, style, anchor_id, .. } => {
                     self.count(line, depth, value.len())?;
                     let is_plain = matches!(style, ScalarStyle::Plain { .. });
                     let is_null = is_plain && matches!(&*value, "" | "~" | "null" | "Null" | "NULL");
                     (anchor_id, if is_null { Content::Null } else { Content::Text(value.into_owned()) })
                 }
-                Event::SequenceStart { anchor_id, tag: None, .. } => {
-                    (anchor_id, Content::List(self.children(line, depth)?))
-                }
-                Event::MappingStart { anchor_id, tag: None, .. } => (anchor_id, map(&self.children(line, depth)?)?),
-                Event::Scalar { .. } | Event::SequenceStart { .. } | Event::MappingStart { .. } => {
-                    return Err(at_line(line, "tags are not supported").hint("put text that begins with `!` in quotes"));
-                }
+                Event::SequenceStart { anchor_id, .. } => (anchor_id, Content::List(self.children(line, depth)?)),
+                Event::MappingStart { anchor_id, .. } => (anchor_id, map(&self.children(line, depth)?)?),
                 _ => continue,
             };
-            let node = Node::new(line, content);
+            let node = Node { tag, ..Node::new(line, content) };
             if anchor != 0 {
                 self.anchors.insert(anchor, (node.clone(), self.bytes - before));
             }
             return Ok(Some(node));
         }
         Ok(None)
+    }
+
+    fn tag(&self, event: &Event<'_>, line: usize) -> Result<Option<Tag>, OpError> {
+        let (Event::Scalar { tag: Some(tag), .. }
+        | Event::SequenceStart { tag: Some(tag), .. }
+        | Event::MappingStart { tag: Some(tag), .. }) = event
+        else {
+            return Ok(None);
+        };
+        match tag.suffix() {
+            "reset" if self.takes_tags => Ok(Some(Tag::Reset)),
+            "override" if self.takes_tags => Ok(Some(Tag::Override)),
+            _ => Err(at_line(line, "tags are not supported").hint("put text that begins with `!` in quotes")),
+        }
     }
 
     fn children(&mut self, line: usize, depth: usize) -> Result<Vec<Node>, OpError> {

@@ -161,8 +161,12 @@ pub(crate) async fn launch(host: &Host, spec: &StartVm, progress: Progress) -> R
 
 async fn fetch_image(host: &Host, spec: &StartVm, progress: &Progress) -> Result<Option<PathBuf>, LaunchError> {
     let Some(image) = spec.options.as_ref().and_then(|options| options.image.clone()) else { return Ok(None) };
+    fetch(host, image, progress).await.map(Some)
+}
+
+async fn fetch(host: &Host, image: compute::ImageRef, progress: &Progress) -> Result<PathBuf, LaunchError> {
     let source = host.image_source.get().ok_or(LaunchError::NoImageSource)?;
-    source(image, progress.clone()).await.map(Some).map_err(LaunchError::ImportedImage)
+    source(image, progress.clone()).await.map_err(LaunchError::ImportedImage)
 }
 
 /// Fetches and creates the files that the guest needs.
@@ -173,6 +177,10 @@ async fn prepare(
     progress: Progress,
 ) -> Result<(Option<BootFiles>, Vec<Disk>), LaunchError> {
     let options = spec.options.as_deref();
+    let mut folders = Vec::new();
+    for (index, folder) in options.iter().flat_map(|options| options.disks.folders()).enumerate() {
+        folders.push(Disk::read_only(fetch(host, folder.image.clone(), &progress).await?, &format!("folder{index}")));
+    }
 
     let built_in = if image.is_some() { IMAGE_MINIMAL } else { &spec.image };
     let boot = match Machine::of(options) {
@@ -181,6 +189,7 @@ async fn prepare(
     };
     boot.iter().try_for_each(|boot| boot.check_drivers(options))?;
     let mut disks = disks::prepare(host, spec, image).await?;
+    disks.extend(folders);
     // A clone has the modules of its own kernel.
     disks.extend(
         options

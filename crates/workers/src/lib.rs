@@ -37,6 +37,7 @@ mod producer;
 pub mod queries;
 mod retry;
 mod runners;
+mod scaling;
 mod services;
 #[cfg(test)]
 mod testing;
@@ -63,6 +64,7 @@ pub use self::failure::{Failure, Result};
 pub use self::images::Images;
 pub use self::offsets_topic::coordinated_groups;
 use self::ports::Ports;
+pub use self::scaling::clients::AppClients;
 pub use self::services::{Services, Stream};
 
 /// The workers of one node.
@@ -79,6 +81,7 @@ impl Workers {
     #[must_use]
     pub fn new(context: &Context, services: &Services, ports: &Ports, alert_delay: Millis) -> Workers {
         transfer::serve(context, services, &ports.files);
+        scaling::survey::serve(services, ports);
         let attachments = Attachments::serve(context, services, ports);
         let images = Images::serve(context, services, ports);
         let backups = backups::Backups::serve(context, services, ports, &images);
@@ -87,6 +90,8 @@ impl Workers {
             ("alerts", alerts::run(context.clone(), services.clone(), alert_delay).boxed()),
             ("apps", apps::run(context.clone(), ports.clone()).boxed()),
             ("apps/certificates", certificates::run(context.clone(), ports.clone()).boxed()),
+            ("apps/scaling", scaling::run(services.clone()).boxed()),
+            ("apps/waking", scaling::clients::wake_for_clients(context.clone(), ports.clients.clone()).boxed()),
             ("audit", audit::run(context.clone(), ports.audit.clone()).boxed()),
             ("backups", backups.run().boxed()),
             ("beam", attachments.clone().run().boxed()),

@@ -21,6 +21,7 @@ use crate::{AuditBacklog, Result, Stream};
 pub struct Ports {
     pub audit: Arc<AuditBacklog>,
     pub authority: Arc<dyn Authority>,
+    pub clients: Arc<crate::AppClients>,
     pub erlang: Arc<dyn Erlang>,
     pub files: Arc<dyn Files>,
     pub gates: Arc<crate::ReplicaGates>,

@@ -45,7 +45,7 @@ pub(crate) enum Source {
     },
     /// The host checks the file's digest before it sends anything.
     #[n(1)]
-    Image(#[n(0)] ImageRef),
+    Image(#[n(0)] Box<ImageRef>),
 }
 
 /// A file to be written.
@@ -223,7 +223,7 @@ impl FileHost {
     async fn send(self: Arc<Self>, mut stream: Stream) -> io::Result<()> {
         let opened = match wire::decode(&read_frame(&mut stream).await?).map_err(io::Error::other)? {
             Source::Snapshot { volume, snapshot } => self.files.open_snapshot(volume, snapshot).await,
-            Source::Image(image) => self.open_sound_image(image).await,
+            Source::Image(image) => self.open_sound_image(*image).await,
         };
         write_answer(&mut stream, opened.as_ref().map(|file| file.length()).map_err(Failure::clone)).await?;
         if let Ok(file) = opened {

@@ -20,6 +20,10 @@ function Summary({ app }: { app: Inspected }) {
     "Ready path": app.ready_path,
     "Ready timeout": `${app.ready_timeout_ms / 1000} s`,
     "Drain timeout": `${app.drain_timeout_ms / 1000} s`,
+    "Sleep after": app.sleep_after,
+    Replicas: app.max_replicas && `${app.min_replicas} to ${app.max_replicas}`,
+    "Consumer group": app.consumer_group,
+    Redirects: app.redirect?.join(", "),
     "Stop first": app.stop_first && "yes",
   };
   return (
@@ -60,6 +64,11 @@ function Details({ app }: { app: Inspected }) {
           <Prose text={app.reason} />
         </p>
       )}
+      {app.scaled_because && (
+        <p class="notice">
+          <Text value={`Scaled to ${plural(app.replicas, "replica")}, because ${app.scaled_because}.`} />
+        </p>
+      )}
       {problems.map((problem) => (
         <p key={problem} class="notice warn">
           <Prose text={problem} />
@@ -76,7 +85,7 @@ export function App({ name }: { name: string }) {
   const app = live.data;
   const actions = app && app.state !== "deleting" && (
     <>
-      <OperationButton operation="app.scale" input={{ name, replicas: app.replicas }}>
+      <OperationButton operation="app.scale" input={{ name, replicas: app.min_replicas }}>
         Scale
       </OperationButton>
       <OperationButton operation="app.deploy" input={{ name }}>
@@ -85,6 +94,11 @@ export function App({ name }: { name: string }) {
       <OperationButton operation="app.restart" input={{ name }}>
         Restart
       </OperationButton>
+      {app.host.length > 0 && (
+        <OperationButton operation="app.maintenance" input={{ name, mode: app.maintenance ? "off" : "on" }}>
+          Maintenance
+        </OperationButton>
+      )}
       {app.revisions.length > 1 && (
         <OperationButton operation="app.rollback" input={{ name }}>
           Roll back

@@ -211,6 +211,14 @@ super::table! {
             "A roll-out retires an old replica before its replacement is ready.",
         ReplicaNotDrained "replica-not-drained"
             "A node reports a replica as drained while it has connections.",
+        WakeLost "wake-lost"
+            "A node asks only once for the wake of an app whose client waits.",
+        SilentNodeCountsAsIdle "silent-node-counts-as-idle"
+            "A node that does not report its clients counts as having none.",
+        SleeperHasNoOffset "sleeper-has-no-offset"
+            "A record wakes an app whose consumer group has no offset before it.",
+        ImagesOfRevisionsNotNeeded "images-of-revisions-not-needed"
+            "The images and folders of a revision without replicas are removed.",
         FailedRevisionKept "failed-revision-kept"
             "A revision that does not become ready is not rolled back.",
         TickRepeated "tick-repeated"

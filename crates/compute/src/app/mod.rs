@@ -8,6 +8,7 @@
 
 pub mod rollout;
 mod route;
+pub mod scaling;
 
 use std::collections::BTreeMap;
 
@@ -15,6 +16,7 @@ use base::{ClusterVersion, StartId, VmId, Wall};
 use minicbor::{Decode, Encode};
 
 pub use self::route::{Route, RouteError, Tls};
+use self::scaling::{Scaled, Scaling};
 use crate::{Protocol, PublishedPort, Restart, VmDesired, VmPhase, VmRecord, VmSpec, VolumeMount};
 
 /// The value of `--spread` with which replicas never share a node.
@@ -62,6 +64,9 @@ pub struct AppSpec {
     /// A port on which the program is expected to listen, if no other one is checked. Since cluster version 5.
     #[n(13)]
     pub expected_port: Option<u16>,
+    /// Set if it sleeps or scales by itself. Since cluster version 5.
+    #[n(14)]
+    pub scaling: Option<Box<Scaling>>,
 }
 
 /// An app's own limits for its requests. `None` stands for the default.
@@ -130,7 +135,7 @@ pub struct AppRecord {
     pub name: String,
     #[n(2)]
     pub created: Wall,
-    /// How many replicas it should have.
+    /// The number of replicas that the user has set. See [`AppRecord::wanted`].
     #[n(3)]
     pub count: u32,
     /// The latest revisions, and all that are in use.
@@ -155,6 +160,12 @@ pub struct AppRecord {
     /// Counts the changes of the app and its VMs, so that a plan for an earlier state is refused.
     #[n(11)]
     pub version: u64,
+    /// The last decision of the autoscaler. Since cluster version 5.
+    #[n(12)]
+    pub scaled: Option<Scaled>,
+    /// The HTML with which the entrance answers in its place. Since cluster version 5.
+    #[n(13)]
+    pub maintenance: Option<String>,
 }
 
 impl VmSpec {
@@ -209,19 +220,35 @@ impl AppSpec {
             aliases: Vec::new(),
             limits: None,
             expected_port: None,
+            scaling: None,
         }
     }
 
     /// The first cluster version at which every node can store it.
     #[must_use]
     pub fn since(&self) -> ClusterVersion {
-        let needs_version_5 = self.limits.is_some() || self.expected_port.is_some();
+        let needs_version_5 = self.limits.is_some()
+            || self.expected_port.is_some()
+            || self.scaling.is_some()
+            || self.routes.iter().any(|route| route.is_wildcard() || route.redirect.is_some());
         self.vm.since().max(if needs_version_5 { ClusterVersion::V5 } else { ClusterVersion::V4 })
     }
 
     #[must_use]
     pub fn limits(&self) -> TrafficLimits {
         self.limits.unwrap_or_default()
+    }
+
+    /// The routes that lead to its replicas, each as `HOST[/PATH]`.
+    #[must_use]
+    pub fn hosts(&self) -> Vec<String> {
+        self.routes.iter().filter(|route| route.redirect.is_none()).map(ToString::to_string).collect()
+    }
+
+    /// The other routes, each as `FROM=TO`.
+    #[must_use]
+    pub fn redirects(&self) -> Vec<String> {
+        self.routes.iter().filter_map(|route| Some(format!("{route}={}", route.redirect.as_ref()?))).collect()
     }
 
     /// The guest's port that the readiness check connects to.

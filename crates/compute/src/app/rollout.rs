@@ -162,7 +162,7 @@ pub fn plan<'a>(
 
 impl<'a> Planner<'a> {
     fn count(&self) -> usize {
-        self.app.count as usize
+        self.app.wanted() as usize
     }
 
     fn has_held(&mut self, condition: Condition, time: Millis) -> bool {
@@ -217,7 +217,9 @@ impl<'a> Planner<'a> {
         }
         let all = self.current.iter().chain(&self.outdated);
         let new: Vec<_> = all.filter(|it| it.replica.revision == revision).copied().collect();
-        if new.iter().filter(|it| it.is_available()).count() >= self.count() {
+        // A revision is not to blame if the load asks for more replicas than the nodes have room for.
+        let needed = if new.iter().any(ObservedReplica::fits_nowhere) { app.count as usize } else { self.count() };
+        if new.iter().filter(|it| it.is_available()).count() >= needed {
             return self.has_held(Condition::AllReady { revision }, STABLE_AFTER).then_some(Step::Complete);
         }
         if app.failed.is_some() {

@@ -23,7 +23,9 @@ impl ImageRef {
     #[must_use]
     pub fn since(&self) -> ClusterVersion {
         let template = self.config.template.as_ref();
-        if template.is_some_and(|template| template.cpu_features.is_some() || template.had_egress_rules.is_some()) {
+        if self.config.volumes.is_some()
+            || template.is_some_and(|template| template.cpu_features.is_some() || template.had_egress_rules.is_some())
+        {
             ClusterVersion::V5
         } else if self.config.health.is_some() || self.kind == ImageKind::Template {
             ClusterVersion::V4
@@ -71,6 +73,9 @@ pub struct ImageConfig {
     /// Set for [`ImageKind::Template`].
     #[n(7)]
     pub template: Option<Box<Template>>,
+    /// The paths of Docker's `VOLUME`. Never empty. Since cluster version 5.
+    #[n(8)]
+    pub volumes: Option<Vec<String>>,
 }
 
 /// The contents of a template's file, which begins with the guest's memory.

@@ -55,10 +55,26 @@ impl VmOptions {
 }
 
 impl crate::VmSpec {
+    #[must_use]
+    pub fn folders(&self) -> &[FolderMount] {
+        self.options.as_ref().map_or(&[], |options| options.disks.folders())
+    }
+
+    /// The image that it boots, unless that is built in, and those of its folders.
+    pub fn images(&self) -> impl Iterator<Item = &ImageRef> {
+        self.imported_image().into_iter().chain(self.folders().iter().map(|folder| &folder.image))
+    }
+
     /// The first cluster version at which every node can store these settings.
     #[must_use]
     pub fn since(&self) -> ClusterVersion {
         let Some(options) = &self.options else { return ClusterVersion::V1 };
+        if options.disks.folders.is_some()
+            || options.program.extra_hosts.is_some()
+            || options.disks.volumes.iter().any(|mount| mount.nocopy.is_some())
+        {
+            return ClusterVersion::V5;
+        }
         let needs_version_4 = options.roles.is_some()
             || options.conventions.is_some()
             || options.program.secrets.iter().flatten().any(|secret| secret.file.is_some())

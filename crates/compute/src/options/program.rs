@@ -41,6 +41,9 @@ pub struct Program {
     /// Further names by which a replica reaches itself, also before it is ready.
     #[n(13)]
     pub aliases: Option<Vec<String>>,
+    /// Further names in its `/etc/hosts`. Never empty. Since cluster version 5.
+    #[n(14)]
+    pub extra_hosts: Option<Vec<(String, std::net::IpAddr)>>,
 }
 
 /// A secret that the program gets.

@@ -19,6 +19,10 @@ pub(super) fn check_not_deleting(app: &AppRecord) -> Result<(), Refusal> {
 }
 
 pub(super) fn check_count(spec: &AppSpec, count: u32) -> Result<(), Refusal> {
+    if let Some(most) = spec.replicas_max().filter(|most| count > *most) {
+        return Err(invalid(format!("{count} replicas are more than its `--max-replicas {most}`; raise that too")));
+    }
+    let count = spec.replicas_max().unwrap_or(count);
     if count > APP_REPLICAS_MAX {
         return Err(invalid(format!("an app has at most {APP_REPLICAS_MAX} replicas")));
     }
@@ -66,7 +70,9 @@ impl Metadata {
             );
         }
         for (other, theirs) in self.app_specs().filter(|(other, _)| *other != name) {
-            if let Some(route) = spec.routes.iter().find(|route| theirs.routes.contains(route)) {
+            if let Some(route) =
+                spec.routes.iter().find(|route| theirs.routes.iter().any(|it| it.conflicts_with(route)))
+            {
                 return refuse(ErrorCode::AlreadyExists, format!("{route} leads to app {other}"));
             }
         }

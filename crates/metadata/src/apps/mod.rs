@@ -8,6 +8,7 @@ mod replicas;
 use base::simulation::{Plant, planted};
 use base::{ClusterVersion, ErrorCode, StartId};
 use compute::app::rollout::Step;
+use compute::app::scaling::Scaled;
 use compute::app::{AppRecord, AppSpec, Revision};
 use compute::lifecycle;
 use compute::limits::APP_REVISIONS_KEPT;
@@ -54,6 +55,20 @@ pub enum AppChange {
     /// A node reports that a retired replica has no connections left.
     #[n(5)]
     Drained(#[n(0)] StartId),
+    /// The leader's decision for this version of the app. Since cluster version 5, like the next two.
+    #[n(6)]
+    Autoscale {
+        #[n(0)]
+        version: u64,
+        #[n(1)]
+        scaled: Scaled,
+    },
+    /// Wakes the app for this reason, if it sleeps.
+    #[n(7)]
+    Wake(#[n(0)] String),
+    /// Shows this page in place of the app, or ends that.
+    #[n(8)]
+    Maintain(#[n(0)] Option<String>),
 }
 
 impl Metadata {
@@ -61,15 +76,26 @@ impl Metadata {
         match change {
             AppChange::Deploy { after, spec, count } => self.deploy_app(context, name, *after, spec, *count)?,
             AppChange::Scale(count) => self.scale_app(context, name, *count)?,
+            AppChange::Autoscale { version, scaled } => {
+                self.app_at_version(name, *version)?.scaled = Some(scaled.clone());
+                self.publish_app(context, name, "scaled", &scaled.reason);
+            }
+            AppChange::Wake(reason) => {
+                let app = self.app_mut(name)?;
+                if !app.is_asleep() {
+                    return Ok(CommandResult::Done);
+                }
+                app.scaled = Some(Scaled { count: app.count, reason: reason.clone() });
+                self.publish_app(context, name, "scaled", reason);
+            }
+            AppChange::Maintain(page) => self.app_mut(name)?.maintenance.clone_from(page),
             AppChange::Delete => {
                 let app = self.app_mut(name)?;
                 app.deleting = true;
                 app.count = 0;
             }
             AppChange::Advance { version, steps } => {
-                if self.app_mut(name)?.version != *version {
-                    return refuse(ErrorCode::StaleEpoch, format!("app {name} has changed since the plan was made"));
-                }
+                self.app_at_version(name, *version)?;
                 for step in steps {
                     // A step that is no longer possible changes nothing, and is not planned again.
                     let _ = self.take_step(context, name, step);
@@ -93,6 +119,14 @@ impl Metadata {
 
     fn app_mut(&mut self, name: &str) -> Result<&mut AppRecord, Refusal> {
         self.apps.get_mut(name).ok_or_else(|| not_found(format!("there is no app {name}")))
+    }
+
+    fn app_at_version(&mut self, name: &str, version: u64) -> Result<&mut AppRecord, Refusal> {
+        let app = self.app_mut(name)?;
+        if app.version != version {
+            return refuse(ErrorCode::StaleEpoch, format!("app {name} has changed since the plan was made"));
+        }
+        Ok(app)
     }
 
     fn deploy_app(
@@ -121,6 +155,8 @@ impl Metadata {
             self.next.vm += 1;
             AppRecord { id: self.next.vm, name: name.to_owned(), created: context.now, ..AppRecord::default() }
         });
+        // An update wakes the app, and keeps the replicas that its load needs.
+        app.scaled.take_if(|scaled| count == 0 || scaled.count <= count || spec.replicas_max().is_none());
         app.count = count;
         app.target = after + 1;
         app.failed = None;
@@ -137,6 +173,7 @@ impl Metadata {
         let app = self.app_mut(name)?;
         checks::check_not_deleting(app)?;
         checks::check_count(app.spec(), count)?;
+        app.scaled = None;
         app.count = count;
         // A revision that was rolled back is no longer the last request.
         app.failed.take_if(|failed| *failed != app.target);
@@ -195,7 +232,7 @@ impl Metadata {
     fn publish_app(&mut self, context: Context, name: &str, event: &str, reason: &str) {
         let Some(app) = self.apps.get(name) else { return };
         let event = json!({
-            "event": format!("app.{event}"), "app": name, "revision": app.target, "replicas": app.count, "reason": reason,
+            "event": format!("app.{event}"), "app": name, "revision": app.target, "replicas": app.wanted(), "reason": reason,
         });
         self.publish(context, name, event);
     }

@@ -43,12 +43,24 @@ impl Metadata {
             .collect()
     }
 
+    /// Whether the replica has just woken, and counts as ready although nobody has checked this port.
+    #[must_use]
+    pub fn may_open_soon(&self, endpoint: Endpoint, now: base::Wall) -> bool {
+        let Some(((app, replica), vm)) = self.app_of(endpoint.guest.vm).zip(self.vms.get(&endpoint.guest.vm)) else {
+            return false;
+        };
+        let spec = app.spec_of(replica);
+        spec.sleep_after().is_some()
+            && spec.checked_port() != Some(endpoint.port)
+            && now.0.abs_diff(vm.created.0) < compute::app::scaling::WAKE_PATIENCE.0
+    }
+
     /// Whether a retired replica still takes new connections until it is stopped, because no other one could.
     #[must_use]
     pub fn is_last_resort(&self, app: &AppRecord, vm: &VmRecord) -> bool {
         let was_ready = app.replicas.get(&vm.id).is_some_and(|it| it.retired && it.ready == Some(vm.start_id()));
         let runs = vm.desired == VmDesired::Running && vm.is_well();
-        was_ready && runs && app.count > 0 && !self.app_replicas(app).any(|(replica, vm)| replica.is_ready(vm))
+        was_ready && runs && app.wanted() > 0 && !self.app_replicas(app).any(|(replica, vm)| replica.is_ready(vm))
     }
 
     /// Whether the VM is a replica that its app replaces, because its node hands over its work.

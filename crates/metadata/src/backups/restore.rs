@@ -70,6 +70,9 @@ pub enum RestorePart {
         node: NodeId,
         #[n(2)]
         size_mib: u64,
+        /// Since cluster version 5.
+        #[n(3)]
+        owner: Option<compute::VolumeOwner>,
     },
     #[n(2)]
     Image(#[n(0)] Box<ImageRef>),
@@ -131,9 +134,9 @@ impl Metadata {
                 self.staged().topics.push(topic);
             }
             RestorePart::Volume { name, .. } if self.volumes.contains_key(&name) => return taken("volume", &name),
-            RestorePart::Volume { name, node, size_mib } => {
+            RestorePart::Volume { name, node, size_mib, owner } => {
                 let volume = self.new_volume(context, &name, node, size_mib)?;
-                self.staged().volumes.push(VolumeRecord { succeeded: Some(context.index), ..volume });
+                self.staged().volumes.push(VolumeRecord { succeeded: Some(context.index), owner, ..volume });
             }
             RestorePart::Image(image) => self.staged().images.push(*image),
             RestorePart::ImageName(name, record) => self.staged().image_names.push((name, *record)),

@@ -13,8 +13,8 @@ const SECTIONS: &[(&str, &[&str])] = &[
     (
         "Use the cluster",
         &[
-            "status", "events", "run", "ls", "logs", "exec", "rm", "app", "job", "vm", "image", "template", "volume",
-            "secret", "topic", "sql", "group", "schema", "kv", "lock", "lease", "beam",
+            "status", "events", "run", "ls", "logs", "exec", "rm", "app", "project", "job", "vm", "image", "template",
+            "volume", "secret", "topic", "sql", "group", "schema", "kv", "lock", "lease", "beam",
         ],
     ),
     ("Keep settings in files", &["apply", "diff", "export"]),
@@ -30,10 +30,11 @@ const SECTIONS: &[(&str, &[&str])] = &[
 /// What the commands of a group are for.
 const GROUPS: &[(&str, &str)] = &[
     ("app", "Deploy, scale and update services with several replicas"),
+    ("project", "List and delete what Compose files have created"),
     ("job", "Run programs to their end: on request, on a schedule, or for each record"),
     ("template", "Save running VMs, so that clones start without booting"),
     ("vm", "Create, watch and delete virtual machines"),
-    ("image", "Pull, import and delete the images that VMs boot"),
+    ("image", "Build, pull, import and delete the images that VMs boot"),
     ("volume", "Create, snapshot and delete disks that outlive virtual machines"),
     ("secret", "Store passwords and keys for VMs and webhooks"),
     ("webhook", "Send the cluster's events to other services"),

@@ -2,6 +2,7 @@
 
 mod agents;
 mod apply;
+mod build;
 mod diagnose;
 mod guest;
 mod help;
@@ -58,7 +59,9 @@ fn build(registry: &Registry<Ports>, detail: Detail<'_>) -> Command {
         .subcommand(asks_no_node(recover()))
         .subcommand(asks_no_node(log()))
         .subcommand(asks_no_node(Command::new("version").about("Print the version")))
-        .subcommands(remote);
+        .subcommands(remote)
+        .mut_subcommand("diff", apply::diff)
+        .mut_subcommand("image", |image| image.subcommand(build::build()));
     help::describe(shortcuts::add(guest::add(lab::add(diagnose::add(sql::add(all))), registry, detail)))
 }
 

@@ -19,7 +19,7 @@ const OUTAGE_TOLD_AFTER: Duration = Duration::from_secs(15);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Clone)]
-pub(super) struct Api {
+pub(crate) struct Api {
     pub client: Arc<Client>,
     /// Until a call has succeeded, an unreachable node is a mistake and not an outage.
     reached: Arc<AtomicBool>,
@@ -62,6 +62,6 @@ impl Api {
 }
 
 /// The bytes in a field of an answer.
-pub(super) fn bytes(base64: &str) -> anyhow::Result<Vec<u8>> {
+pub(crate) fn bytes(base64: &str) -> anyhow::Result<Vec<u8>> {
     Ok(data_encoding::BASE64.decode(base64.as_bytes())?)
 }

@@ -10,13 +10,13 @@ const QUEUE: usize = 16;
 const CAUGHT: [Signal; 7] =
     [Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2, Signal::WINCH];
 
-pub(super) enum Event {
+pub(crate) enum Event {
     Signal(Signal),
     /// With an exit code.
     Done(anyhow::Result<u8>),
 }
 
-pub(super) struct Events {
+pub(crate) struct Events {
     sender: SyncSender<Event>,
     receiver: Receiver<Event>,
 }
@@ -42,6 +42,19 @@ impl Events {
         std::thread::spawn(move || sender.send(Event::Done(work())).is_ok());
     }
 
+    /// Lets signals end the process again. Their handlers cannot be removed.
+    pub fn release(self) {
+        std::thread::spawn(move || {
+            for event in &self.receiver {
+                if let Event::Signal(signal) = event
+                    && signal != Signal::WINCH
+                {
+                    std::process::exit(killed_by(signal).into());
+                }
+            }
+        });
+    }
+
     pub fn next(&self, limit: Duration) -> Option<Event> {
         self.receiver.recv_timeout(limit).ok()
     }
@@ -63,6 +76,6 @@ impl Events {
 }
 
 /// The exit code, as a shell gives it.
-pub(super) fn killed_by(signal: Signal) -> u8 {
+pub(crate) fn killed_by(signal: Signal) -> u8 {
     128 + signal.as_raw() as u8
 }

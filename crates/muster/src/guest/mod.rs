@@ -1,13 +1,14 @@
 //! The verbs that connect this process with a guest: `run`, `vm exec`, `vm cp` and `vm console`.
 
-mod api;
+pub(crate) mod api;
 mod attach;
 mod console;
 mod copy;
-mod events;
+pub(crate) mod events;
 mod kernel;
+pub(crate) mod leased;
 pub(crate) mod private_node;
-mod process;
+pub(crate) mod process;
 mod run;
 pub(crate) mod tty;
 
@@ -54,7 +55,7 @@ fn exec(api: &Api, args: &ArgMatches) -> anyhow::Result<u8> {
     attach::run(api, &vm, flags, args, &Events::catch()?)
 }
 
-fn random_id() -> anyhow::Result<String> {
+pub(crate) fn random_id() -> anyhow::Result<String> {
     let number = getrandom::u64().map_err(|error| anyhow!("the operating system gives no random bytes: {error}"))?;
     Ok(format!("{:012x}", number >> 16))
 }

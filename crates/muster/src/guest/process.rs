@@ -9,7 +9,7 @@ use super::api::{Api, bytes};
 use crate::requests::{Base64, CommandClose, CommandId, CommandInput, CommandOutput, Request};
 
 #[derive(Clone)]
-pub(super) struct Process {
+pub(crate) struct Process {
     api: Api,
     id: CommandId,
 }
@@ -86,7 +86,7 @@ const CLOSE_WITHIN: std::time::Duration = std::time::Duration::from_secs(3);
 
 /// The beginning of a stream.
 #[derive(Default)]
-pub(super) struct Collected {
+pub(crate) struct Collected {
     bytes: Vec<u8>,
     pub truncated: bool,
 }

@@ -1,12 +1,10 @@
 //! `muster run`. The VM belongs to a lease that this process renews, so it is deleted however this process ends.
 
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use base::ErrorCode;
 use clap::ArgMatches;
-use operations::outputs::{ReportedPhase, VmPhase};
 use rpc::human;
 use rustix::process::Signal;
 use serde::Deserialize;
@@ -14,21 +12,14 @@ use serde::Deserialize;
 use super::api::Api;
 use super::attach;
 use super::events::{Event, Events};
+use super::leased::{self, LEASE_TTL_S, LOOK_EVERY, wait_until_running};
 use super::private_node::PrivateNode;
 use crate::command::API_DEFAULT;
-use crate::requests::{
-    AccessWhoami, Flags, LeaseGrant, LeaseKeep, LeaseRevoke, VmCreateAttached, VmInspect, VmWaitUntil, spec,
-};
+use crate::requests::{AccessWhoami, Flags, LeaseRevoke, VmCreateAttached, VmWaitUntil, spec};
 use crate::{image, remote, terminal};
 
-const LEASE_TTL_S: u64 = 20;
 /// How long the deletion of a VM with a writable volume is waited for. Its node gives the guest ten minutes to write.
 const WRITE_OUT_S: u64 = 660;
-const RENEW_EVERY: Duration = Duration::from_secs(2);
-const LOOK_EVERY: Duration = Duration::from_millis(25);
-/// How long a VM may wait for a node.
-const PENDING_MAX: Duration = Duration::from_secs(10);
-const SLOW_START: Duration = Duration::from_secs(5);
 
 /// The flags of `vm create` that this process acts on too.
 #[derive(Deserialize)]
@@ -46,7 +37,8 @@ pub(super) fn run(args: &ArgMatches) -> anyhow::Result<u8> {
         && !remote::client(args).finds_other_node();
     let private = no_node.then(PrivateNode::start).transpose()?;
     let api = Api::new(&private.as_ref().map_or_else(|| remote::api(args), |node| node.api.clone()), args);
-    let flags = frontends::cli::fields(spec("vm.create"), args)?;
+    let mut flags = frontends::cli::fields(spec("vm.create"), args)?;
+    image::folder::import_typed(&api.client, flags.get_mut("folder"), remote::format(args))?;
     let RunFlags { name, image, template, keep_root, volume } = RunFlags::deserialize(&flags)?;
     if keep_root == Some(true) {
         terminal::complain("warning: --keep-root keeps nothing, because the VM is deleted at the end; use --volume");
@@ -61,8 +53,7 @@ pub(super) fn run(args: &ArgMatches) -> anyhow::Result<u8> {
     };
 
     let events = Events::catch()?;
-    let lease = api.once(&LeaseGrant { ttl_s: LEASE_TTL_S })?.lease;
-    keep(api.clone(), lease);
+    let lease = leased::hold(&api)?;
     let revoke = || api.once(&LeaseRevoke { lease });
     let create = VmCreateAttached {
         flags,
@@ -120,36 +111,6 @@ fn write_out(api: Api, lease: u64, name: String, events: &Events) -> anyhow::Res
         // The guest did not power off, so there is nothing left to wait for.
         Err(error) if error.code == ErrorCode::FailedPrecondition => Err(error.into()),
         outcome => outcome.context(unfinished),
-    }
-}
-
-fn keep(api: Api, lease: u64) {
-    let renew = LeaseKeep { lease, once: true };
-    std::thread::spawn(move || {
-        while !api.once(&renew).is_err_and(|error| error.code == ErrorCode::NotFound) {
-            std::thread::sleep(RENEW_EVERY);
-        }
-    });
-}
-
-fn wait_until_running(api: &Api, name: &str) -> anyhow::Result<()> {
-    let began = Instant::now();
-    // A VM that one node cannot start waits for another.
-    let mut placed = began;
-    let mut may_tell = std::io::IsTerminal::is_terminal(&std::io::stderr());
-    loop {
-        let vm = api.retrying(&VmInspect { name })?.vm;
-        match vm.phase {
-            ReportedPhase::Known(VmPhase::Running) => return Ok(()),
-            ReportedPhase::Known(VmPhase::Starting) if may_tell && began.elapsed() > SLOW_START => {
-                may_tell = false;
-                terminal::complain("muster: the node is fetching the guest's kernel or image");
-            }
-            ReportedPhase::Known(VmPhase::Starting | VmPhase::Booting) => placed = Instant::now(),
-            ReportedPhase::Known(VmPhase::Pending) if placed.elapsed() < PENDING_MAX => {}
-            phase => bail!("the VM did not start ({}): {}", phase.as_str(), human::one_line(&vm.reason)),
-        }
-        std::thread::sleep(LOOK_EVERY);
     }
 }
 

@@ -51,9 +51,50 @@ pub(super) fn add(input: &mut Value) -> Result<Vec<String>, OpError> {
     Ok(problems)
 }
 
-fn find(repository: &str, problems: &mut Vec<String>) -> Option<Login> {
+/// Docker's `config.json` with the saved logins for Docker Hub, and for the registries that these texts mention.
+pub(crate) fn docker_config<'a>(texts: impl Iterator<Item = &'a str>) -> Value {
+    let words =
+        texts.flat_map(|text| text.split(|c: char| c.is_whitespace() || "=,\"'".contains(c))).chain([DOCKER_HUB]);
+    let mut auths = serde_json::Map::new();
+    let mut asked = std::collections::BTreeSet::new();
+    let saved = saved_registries();
+    for word in words {
+        let host = word.split('/').next().unwrap_or(word);
+        // Asking a credential helper starts a program.
+        if !(host == DOCKER_HUB || saved.contains(host)) || !asked.insert(host) {
+            continue;
+        }
+        let login = match find(
+            &images::repository_of(word).ok().filter(|it| it.starts_with(host)).unwrap_or(host.to_owned()),
+            &mut Vec::new(),
+        ) {
+            Some((user, token)) if user == IDENTITY_TOKEN_USER => serde_json::json!({ "identitytoken": token }),
+            Some((user, password)) => {
+                serde_json::json!({ "auth": data_encoding::BASE64.encode(format!("{user}:{password}").as_bytes()) })
+            }
+            None => continue,
+        };
+        auths.insert(if host == DOCKER_HUB { DOCKER_HUB_KEY } else { host }.to_owned(), login);
+    }
+    serde_json::json!({ "auths": auths })
+}
+
+fn saved_registries() -> std::collections::BTreeSet<String> {
+    let configs: Vec<_> = own_paths().iter().filter_map(|path| read(path).ok()).collect();
+    let entries = configs
+        .iter()
+        .flat_map(|config| [config, &config["auths"], &config["credHelpers"]])
+        .filter_map(Value::as_object);
+    entries.flatten().filter_map(|(key, _)| Some(prefix(key).split('/').next()?.to_owned())).collect()
+}
+
+fn own_paths() -> Vec<PathBuf> {
     let variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    for path in paths(variable, rustix::process::getuid().as_raw()) {
+    paths(variable, rustix::process::getuid().as_raw())
+}
+
+fn find(repository: &str, problems: &mut Vec<String>) -> Option<Login> {
+    for path in own_paths() {
         let config = read(&path).unwrap_or_else(|error| {
             if error.kind() != ErrorKind::NotFound {
                 problems.push(format!("cannot read {}: {error}", path.display()));

@@ -1,6 +1,7 @@
 //! The command line's part of importing images: it reads local files and credentials, and shows progress.
 
-mod credentials;
+pub(crate) mod credentials;
+pub(crate) mod folder;
 mod progress;
 mod source;
 mod upload;
@@ -32,13 +33,13 @@ pub(crate) fn ensure(client: &Client, typed: &str, format: Format) -> Result<Str
     let importer = Importer { client, progress: Progress::new(ImageImport::spec(), format, false) };
     match Source::of(typed, Path::new(typed).exists()) {
         Source::Name => {}
-        _ if metadata::valid_image_name(typed).is_ok() && importer.available(typed)?.is_some() => {}
+        _ if metadata::valid_image_name(typed).is_ok() && available(client, typed)?.is_some() => {}
         Source::Reference => drop(importer.pull(ImagePull { reference: typed }.input())?),
         Source::Path => {
             let path = Path::new(typed).canonicalize().map_err(|error| unreadable(typed, &error))?;
             let name = source::name_for(&path);
             let fingerprint = images::fingerprint(&path).map_err(|error| unreadable(typed, &error))?;
-            if importer.available(&name)?.is_none_or(|image| image.fingerprint.as_ref() != Some(&fingerprint)) {
+            if available(client, &name)?.is_none_or(|image| image.fingerprint.as_ref() != Some(&fingerprint)) {
                 importer.import(ImageImport { name: &name, path: typed, fingerprint: &fingerprint }.input())?;
             }
             return Ok(name);
@@ -47,20 +48,34 @@ pub(crate) fn ensure(client: &Client, typed: &str, format: Format) -> Result<Str
     Ok(typed.to_owned())
 }
 
+/// The image of that name, if some node has its file.
+pub(crate) fn available(client: &Client, name: &str) -> Result<Option<ImageView>, OpError> {
+    match client.request(&ImageInspect { name }) {
+        Err(error) if error.code == ErrorCode::NotFound => Ok(None),
+        details => Ok(Some(details?.image).filter(|image| !image.nodes.is_empty())),
+    }
+}
+
+/// Imports the archive that `write` writes, unless that fails. Returns the last step, whose warning is not shown.
+pub(crate) fn import_written(
+    client: &Client,
+    request: &ImageImport<'_>,
+    format: Format,
+    write: impl FnOnce(&mut dyn std::io::Write) -> Result<(), OpError>,
+) -> Result<Value, OpError> {
+    let mut importer =
+        Importer { client, progress: Progress::new(ImageImport::spec(), format, false).without_warning() };
+    let mut input = request.input();
+    input["upload"] = upload::send_written(client, request.path, None, &mut importer.progress, write)?.into();
+    importer.import(input)
+}
+
 struct Importer<'a> {
     client: &'a Client,
     progress: Progress,
 }
 
 impl Importer<'_> {
-    /// The image of that name, if some node has its file.
-    fn available(&self, name: &str) -> Result<Option<ImageView>, OpError> {
-        match self.client.request(&ImageInspect { name }) {
-            Err(error) if error.code == ErrorCode::NotFound => Ok(None),
-            details => Ok(Some(details?.image).filter(|image| !image.nodes.is_empty())),
-        }
-    }
-
     fn pull(self, mut input: Value) -> Result<Value, OpError> {
         let problems = credentials::add(&mut input)?;
         self.follow(ImagePull::spec(), &input).map_err(|error| match error.code {

@@ -14,6 +14,7 @@ pub(super) struct Progress {
     format: Format,
     /// The import is what the user asked for, not a step towards something else.
     explicit: bool,
+    shows_warning: bool,
     step: Option<String>,
     /// Of the line on the terminal.
     columns: usize,
@@ -21,7 +22,12 @@ pub(super) struct Progress {
 
 impl Progress {
     pub fn new(spec: &'static Spec, format: Format, explicit: bool) -> Progress {
-        Progress { spec, format, explicit, step: None, columns: 0 }
+        Progress { spec, format, explicit, shows_warning: true, step: None, columns: 0 }
+    }
+
+    pub fn without_warning(mut self) -> Progress {
+        self.shows_warning = false;
+        self
     }
 
     /// `step` is the name of the step that `item` reports on.
@@ -41,7 +47,7 @@ impl Progress {
 
     pub fn finish(mut self, warning: Option<&str>) {
         self.overwrite("");
-        if let (Some(warning), Format::Human) = (warning, self.format) {
+        if let (Some(warning), Format::Human) = (warning.filter(|_| self.shows_warning), self.format) {
             terminal::complain(&format!("warning: {warning}"));
         }
     }

@@ -24,8 +24,26 @@ const PROGRESS_EVERY: Duration = Duration::from_millis(250);
 
 /// Returns the id of the upload.
 pub(super) fn send(client: &Client, path: &str, progress: &mut Progress) -> Result<String, OpError> {
-    let id = random_key()?;
     let total = std::fs::metadata(path).ok().filter(std::fs::Metadata::is_file).map(|file| file.len());
+    send_written(client, path, total, progress, |parts| {
+        let read = match path {
+            "-" => io::copy(&mut io::stdin().lock(), parts).map(drop),
+            _ if Path::new(path).is_dir() => images::pack(Path::new(path), parts),
+            _ => File::open(path).and_then(|mut file| io::copy(&mut file, parts)).map(drop),
+        };
+        read.map_err(|error| super::unreadable(path, &error))
+    })
+}
+
+/// Uploads what `write` writes. `path` names that in errors.
+pub(super) fn send_written(
+    client: &Client,
+    path: &str,
+    total: Option<u64>,
+    progress: &mut Progress,
+    write: impl FnOnce(&mut dyn Write) -> Result<(), OpError>,
+) -> Result<String, OpError> {
+    let id = random_key()?;
     let mut shown = Instant::now();
     let send = |offset: u64, part: &[u8]| {
         if total.unwrap_or(offset) > IMAGE_BYTES_MAX {
@@ -55,13 +73,9 @@ pub(super) fn send(client: &Client, path: &str, progress: &mut Progress) -> Resu
         }
     };
     let mut parts = Parts { send, offset: 0, part: Vec::with_capacity(PART_BYTES), outcome: Ok(()) };
-    let read = match path {
-        "-" => io::copy(&mut io::stdin().lock(), &mut parts).map(drop),
-        _ if Path::new(path).is_dir() => images::pack(Path::new(path), &mut parts),
-        _ => File::open(path).and_then(|mut file| io::copy(&mut file, &mut parts)).map(drop),
-    };
+    let read = write(&mut parts);
     parts.outcome?;
-    read.map_err(|error| super::unreadable(path, &error))?;
+    read?;
     (parts.send)(parts.offset, &parts.part)?;
     Ok(id.clone())
 }

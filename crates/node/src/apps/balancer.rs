@@ -14,6 +14,7 @@ use compute::app::AppSpec;
 use guestnet::protocol::{self, Connect, DirectRequest, Tunnel};
 use metadata::Endpoint;
 use metadata::balancing::{Choice, NotConnected, REPLICA_WAIT_DEFAULT, ReplicaSearch};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 use workers::Services;
 
@@ -28,6 +29,7 @@ pub(crate) struct Balancer {
     pub handle: NodeHandle,
     pub local: Arc<LocalReplicas>,
     pub tunnels: Tunnels,
+    pub clients: Arc<workers::AppClients>,
     choices: AtomicU64,
 }
 
@@ -41,6 +43,7 @@ impl Balancer {
             handle: handle.clone(),
             local,
             tunnels: Tunnels::new(services.clone()),
+            clients: Arc::default(),
             choices: AtomicU64::new(0),
         })
     }
@@ -69,8 +72,9 @@ impl Balancer {
             let node =
                 metadata.vms.get(&replica.vm).and_then(|vm| vm.assignment).filter(|_| is_running(&metadata, replica));
             let node = node.ok_or(io::ErrorKind::ConnectionRefused)?.node;
-            let upstream =
+            let mut upstream =
                 self.dial(node, dial(replica, request.direct)).await.map_err(|_| io::ErrorKind::WouldBlock)?;
+            upstream.places.extend(metadata.app_of(replica.vm).and_then(|(app, _)| self.count_client(&app.name)));
             return Ok((upstream, Some(replica)));
         }
         metadata.vm_of_guest(guest).map_err(io::Error::other)?;
@@ -86,6 +90,11 @@ impl Balancer {
         Ok((upstream, direct_to(replica).map(|_| replica)))
     }
 
+    /// Wakes an app that sleeps or scales, and counts towards its load until it is dropped.
+    pub(super) fn count_client(&self, app: &str) -> Option<OwnedSemaphorePermit> {
+        self.handle.metadata().apps.get(app)?.is_elastic().then(|| self.clients.enter(app))
+    }
+
     /// `port` finds the guest's port in the settings of each revision.
     async fn search(
         &self,
@@ -94,7 +103,8 @@ impl Balancer {
         dial: impl Fn(Endpoint) -> Dial,
     ) -> io::Result<(Upstream, StartId)> {
         let began = Instant::now();
-        let patience = self.handle.metadata().apps.get(app).and_then(|app| app.spec().limits().replica_wait_ms);
+        let patience = self.handle.metadata().apps.get(app).and_then(|app| app.traffic_limits().replica_wait_ms);
+        let counted = self.count_client(app);
         let salt = self.choices.fetch_add(1, Ordering::Relaxed);
         let mut search = ReplicaSearch::new(patience.map_or(REPLICA_WAIT_DEFAULT, Millis), salt);
         loop {
@@ -102,8 +112,19 @@ impl Balancer {
             let Some(app) = metadata.apps.get(app).filter(|app| app.count > 0) else { break };
             let candidates = metadata.endpoints(app, &port).into_iter().filter(|it| self.handle.views.is_up(it.node));
             match search.next(Millis(began.elapsed().as_millis() as u64), candidates.map(|endpoint| (endpoint, 0))) {
+                Choice::Try(endpoint)
+                    if is_waking(&metadata, endpoint) && !self.is_open(endpoint, dial(endpoint)).await =>
+                {
+                    search.missed(endpoint, NotConnected::Unavailable);
+                }
                 Choice::Try(endpoint) => match self.dial(endpoint.node, dial(endpoint)).await {
-                    Ok(upstream) => return Ok((upstream, endpoint.guest)),
+                    Ok(mut upstream) => {
+                        // A UDP flow has no end, so only its datagrams keep the app awake.
+                        let is_udp = matches!(dial(endpoint).tunnel, Tunnel::Open { protocol: Protocol::Udp, .. });
+                        upstream.places.extend(counted.filter(|_| !is_udp));
+                        return Ok((upstream, endpoint.guest));
+                    }
+                    Err(_) if is_waking(&metadata, endpoint) => search.missed(endpoint, NotConnected::Unavailable),
                     Err(why) => search.missed(endpoint, why),
                 },
                 Choice::Wait(pause) => sleep(Duration::from_millis(pause.0)).await,
@@ -111,6 +132,11 @@ impl Balancer {
             }
         }
         Err(io::ErrorKind::ConnectionRefused.into())
+    }
+
+    /// A direct connection cannot be tried again, so its port is tried first.
+    async fn is_open(&self, endpoint: Endpoint, dial: Dial) -> bool {
+        dial.direct.is_none() || workers::ports::Guests::accepts(self, endpoint).await
     }
 
     pub(super) async fn dial(&self, node: NodeId, dial: Dial) -> Result<Upstream, NotConnected> {
@@ -128,6 +154,10 @@ impl Balancer {
         };
         timeout(ATTEMPT_WITHIN, attempt).await.unwrap_or(Err(NotConnected::Unavailable))
     }
+}
+
+fn is_waking(metadata: &metadata::Metadata, endpoint: Endpoint) -> bool {
+    metadata.may_open_soon(endpoint, runtime::Clock.now().wall)
 }
 
 #[async_trait::async_trait]

@@ -11,7 +11,7 @@ use compute::app::{AppRecord, Route, Tls};
 use entrance::{Cluster, Connection, Entrance, RouteConfig};
 use metadata::balancing::NotConnected;
 use metadata::{Endpoint, Metadata, acme, secret_purpose};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::balancer::Balancer;
@@ -35,6 +35,10 @@ impl Cluster for Replicas {
     async fn dial(&self, endpoint: Endpoint) -> Result<Connection, NotConnected> {
         let upstream = self.balancer.dial(endpoint.node, Dial::relayed(endpoint, Protocol::Tcp, THE_NODE)).await?;
         Ok(Connection::new(Box::new(upstream.stream), upstream.places))
+    }
+
+    fn count_client(&self, app: &str) -> Option<OwnedSemaphorePermit> {
+        self.balancer.count_client(app)
     }
 
     fn is_up(&self, node: NodeId) -> bool {
@@ -102,6 +106,7 @@ impl HttpEntrance {
         let parsed = std::mem::take(&mut self.certificates);
         let mut configs = Vec::new();
         for app in metadata.apps.values() {
+            let maintenance = app.maintenance.clone().map(bytes::Bytes::from);
             for (route, tls) in routes(app) {
                 let certificate = self.certificate(metadata, route, tls, &parsed);
                 let https_only = !matches!(certificate, Ok(None));
@@ -117,7 +122,9 @@ impl HttpEntrance {
                     endpoints,
                     https_only,
                     certificate,
-                    limits: app.spec().limits(),
+                    limits: app.traffic_limits(),
+                    is_elastic: app.is_elastic(),
+                    maintenance: maintenance.clone(),
                 });
             }
         }
@@ -159,12 +166,13 @@ impl HttpEntrance {
     }
 }
 
-/// The routes of all revisions in use. The target revision says whether its own have TLS.
-fn routes(app: &AppRecord) -> BTreeMap<&Route, Option<&Tls>> {
+/// The routes of all revisions in use. The target revision says whether its own have TLS, and whether they redirect.
+fn routes(app: &AppRecord) -> impl Iterator<Item = (&Route, Option<&Tls>)> {
     app.specs_in_use()
         .chain([app.spec()])
-        .flat_map(|spec| spec.routes.iter().map(|route| (route, spec.tls.as_ref())))
-        .collect()
+        .flat_map(|spec| spec.routes.iter().map(|route| ((&route.host, &route.path), (route, spec.tls.as_ref()))))
+        .collect::<BTreeMap<_, _>>()
+        .into_values()
 }
 
 impl Listener {

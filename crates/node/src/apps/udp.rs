@@ -56,6 +56,7 @@ async fn relay(
     let (mut reader, mut writer) = tokio::io::split(&mut upstream.stream);
     let to_replica = async {
         while let Some(datagram) = queued.recv().await {
+            let _counted = balancer.count_client(&port.app);
             write_datagram(&mut writer, &datagram.bytes).await?;
         }
         Ok(())

@@ -49,6 +49,7 @@ pub(crate) fn start(host: &VmHost<'_>, vault: &Vault, registry: &runtime::Regist
         }),
         erlang: Arc::new(erlang::Distribution),
         files: Arc::new(files::HostFiles { images: store.clone(), vmm: host.vmm.clone() }),
+        clients: host.balancer.clients.clone(),
         gates: host.balancer.local.gates.clone(),
         gauges: Arc::new(gauges::serve(host, registry, &store)),
         guests: host.balancer.clone(),

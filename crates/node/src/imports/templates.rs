@@ -98,5 +98,6 @@ fn defaults_of_clones(vm: &VmRecord, template: Template, keeps_health_check: boo
         stop_signal: program.stop_signal.unwrap_or(image.stop_signal),
         health: image.health.filter(|_| keeps_health_check),
         template: Some(Box::new(template)),
+        volumes: None,
     }
 }

@@ -30,8 +30,10 @@ fn read(spec: &AppSpec, secret: &str, pem: &[u8]) -> Result<tls::Description, Op
     };
     let pem = String::from_utf8_lossy(pem);
     let identity = tls::Identity::from_pem(&pem, &pem).map_err(|error| unusable(error.to_string()))?;
-    match spec.routes.iter().find(|route| !identity.covers(&route.host)) {
-        Some(route) => Err(unusable(format!("it is not valid for {}", route.host))),
+    // Only a wildcard covers a name that nobody has.
+    match spec.routes.iter().find(|route| !identity.covers(&route.host.replace('*', "any-name-at-all"))) {
+        Some(route) => Err(unusable(format!("it is not valid for {}", route.host))
+            .hint("it must cover every host and redirect of the app")),
         None => Ok(identity.description),
     }
 }

@@ -21,6 +21,13 @@ pub(super) fn authorize(
     {
         claim(call, &format!("{project}-"))?;
     }
+    // The leader reads these topics for the app, and commits offsets for the group.
+    if let Some(scaling) = &spec.scaling
+        && !held().flat_map(|old| &old.scaling).any(|old| old.group == scaling.group && old.topics == scaling.topics)
+    {
+        scaling.topics.iter().try_for_each(|topic| crate::rights::topic(call, Role::Viewer, topic))?;
+        scaling.group.iter().try_for_each(|group| claim(call, group))?;
+    }
     for port in spec.vm.published_ports() {
         if held().flat_map(|spec| spec.vm.published_ports()).any(|old| old.host == port.host) {
             continue;

@@ -23,7 +23,7 @@ fn schema() -> Value {
 }
 
 /// The settings that a VM lacks, or for which it has another default. Those with their default are null or empty.
-fn own_fields(spec: &AppSpec) -> [(&'static str, Value); 17] {
+fn own_fields(spec: &AppSpec) -> Vec<(String, Value)> {
     let AppSpec {
         vm,
         ready_port,
@@ -31,7 +31,7 @@ fn own_fields(spec: &AppSpec) -> [(&'static str, Value); 17] {
         ready_timeout_ms,
         drain_timeout_ms,
         stop_first,
-        routes,
+        routes: _,
         http_port,
         tls,
         after,
@@ -39,6 +39,7 @@ fn own_fields(spec: &AppSpec) -> [(&'static str, Value); 17] {
         aliases,
         limits,
         expected_port,
+        scaling: _,
     } = spec;
     let limits = limits.unwrap_or_default();
     let default = AppSpec::new(vm.clone());
@@ -48,9 +49,9 @@ fn own_fields(spec: &AppSpec) -> [(&'static str, Value); 17] {
         Restart::OnFailure => Some("on-failure"),
         Restart::Never => Some("never"),
     };
-    [
+    let fields = [
         ("restart", json!(restart)),
-        ("host", routes.iter().map(ToString::to_string).collect()),
+        ("host", json!(spec.hosts())),
         ("http_port", json!(http_port)),
         ("tls", json!(tls.as_ref().map(ToString::to_string))),
         ("ready_port", json!(ready_port)),
@@ -66,7 +67,12 @@ fn own_fields(spec: &AppSpec) -> [(&'static str, Value); 17] {
         ("response_timeout", json!(limits.response_timeout_ms.map(exact_time))),
         ("upload_timeout", json!(limits.upload_timeout_ms.map(exact_time))),
         ("replica_wait", json!(limits.replica_wait_ms.map(exact_time))),
-    ]
+    ];
+    // These are left out unless they are set, because an older node cannot unset them.
+    let mut optional = json!(super::scaling::ScalingSettings::of(spec));
+    optional["redirect"] = json!(spec.redirects());
+    let optional = concise(optional).as_object().cloned().unwrap_or_default();
+    fields.into_iter().map(|(name, value)| (name.to_owned(), value)).chain(optional).collect()
 }
 
 fn describe(metadata: &Metadata, app: &AppRecord) -> Value {
@@ -103,7 +109,7 @@ fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Res
     if let Some(app) = &existing {
         complete(planner, &app.spec().vm, entry, &mut input)?;
         // The entry's own values are applied afterwards.
-        let own = own_fields(app.spec()).map(|(field, _)| json!(field));
+        let own = own_fields(app.spec()).into_iter().map(|(field, _)| json!(field));
         input["unset"] = items(&input["unset"]).cloned().chain(own).collect();
     }
     let Some(planned) = super::deploy::plan(planner.call, &planner.state, typed(&input)?)? else { return Ok(()) };
@@ -115,6 +121,8 @@ fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Res
     if let AppChange::Deploy { spec, .. } = &planned {
         check_not_of_other_projects(&planner.state, existing.as_ref(), spec)?;
         change.add_notes(super::deploy::idle_warning(spec));
+        change.add_notes(super::deploy::topic_warning(&planner.state, spec));
+        change.add_notes(super::deploy::volume_warning(spec).filter(|_| existing.is_none() && spec.project.is_none()));
     }
     change.step("app.deploy", input);
     planner.rehearse(Command::ChangeApp { name: change.name.clone(), change: planned })?;

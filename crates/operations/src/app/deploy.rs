@@ -68,7 +68,13 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Warned<Output>, OpError>
     let of_clone = input.settings.vm.open_clone_warning(&metadata, current.map(|spec| &spec.vm));
     let change = plan(&call, &metadata, input)?;
     let spec = if let Some(AppChange::Deploy { spec, .. }) = &change { Some(&**spec) } else { current };
-    let warnings = of_clone.into_iter().chain(spec.and_then(idle_warning)).collect();
+    let of_volumes = spec.filter(|_| current.is_none()).and_then(volume_warning);
+    let warnings = of_clone
+        .into_iter()
+        .chain(spec.and_then(idle_warning))
+        .chain(of_volumes)
+        .chain(spec.and_then(|spec| topic_warning(&metadata, spec)))
+        .collect();
     let changed = matches!(change, Some(AppChange::Deploy { .. }));
     let app = match change {
         Some(change) => super::change(&call, &name, change).await?,
@@ -84,6 +90,24 @@ pub(super) fn idle_warning(spec: &AppSpec) -> Option<String> {
     (!brings_its_own && !names_a_program(options)).then(|| {
         format!("the replicas run no program, because image {} has no command; give one after `--`, or as `command` in a file", spec.vm.image)
     })
+}
+
+/// The warning for a topic whose name may be misspelt.
+pub(super) fn topic_warning(metadata: &Metadata, spec: &AppSpec) -> Option<String> {
+    let topic = spec.scaling.as_ref()?.topics.iter().find(|topic| !metadata.topics.contains_key(*topic))?;
+    Some(format!("there is no topic {topic} yet, whose records could wake or scale it"))
+}
+
+/// The warning for an image that expects a volume where there is none.
+pub(super) fn volume_warning(spec: &AppSpec) -> Option<String> {
+    let options = spec.vm.options.as_deref()?;
+    let mounts =
+        || options.disks.volumes.iter().map(|it| &it.path).chain(options.disks.folders().iter().map(|it| &it.path));
+    let mut declared = options.image.as_ref()?.config.volumes.iter().flatten();
+    let path = declared.find(|path| !mounts().any(|mount| std::path::Path::new(path).starts_with(mount)))?;
+    Some(format!(
+        "the image declares {path} as VOLUME, but its files are lost at each restart; mount a volume there, which limits the app to one replica"
+    ))
 }
 
 /// The change that gives the app these settings, unless it has them.

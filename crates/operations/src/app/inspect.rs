@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::AppView;
 use super::certificates::{self, CertificateView};
+use super::scaling::ScalingSettings;
 use crate::common::{age_ms, fan_out_deadline, notes_text};
 use crate::is_loopback;
 use crate::listing::ReadInput;
@@ -27,12 +28,16 @@ struct Input {
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
-struct Output {
+pub struct Output {
     #[serde(flatten)]
     app: AppView,
     cpus: u32,
     memory_mib: u64,
-    settings: SettingsView,
+    pub settings: SettingsView,
+    #[serde(flatten)]
+    scaling: ScalingSettings,
+    #[serde(default)]
+    redirect: Vec<String>,
     http_port: Option<u16>,
     tls: Option<String>,
     certificates: Vec<CertificateView>,
@@ -71,12 +76,21 @@ const FIELDS: &[Column] = &[
     Column::plain("revision", "/revision"),
     Column::plain("replicas", "/replicas"),
     Column::plain("ready", "/ready"),
+    Column::plain("scaled because", "/scaled_because"),
+    Column::plain("sleep after", "/sleep_after"),
+    Column::plain("max replicas", "/max_replicas"),
+    Column::plain("target requests", "/target_requests"),
+    Column::plain("target CPU", "/target_cpu"),
+    Column::plain("target lag", "/target_lag"),
+    Column::plain("consumer group", "/consumer_group"),
+    Column::plain("consumer topic", "/consumer_topic"),
     Column::plain("image", "/image"),
     Column::plain("command", "/settings/command_line"),
     Column::plain("CPUs", "/cpus"),
     Column::plain("memory (MiB)", "/memory_mib"),
     Column::plain("publish", "/publish"),
     Column::plain("host", "/host"),
+    Column::plain("redirect", "/redirect"),
     Column::plain("HTTP port", "/http_port"),
     Column::plain("TLS", "/tls"),
     Column::plain("after", "/after"),
@@ -85,6 +99,8 @@ const FIELDS: &[Column] = &[
     Column::plain("files", "/settings/files"),
     Column::plain("secret", "/settings/secret"),
     Column::plain("volume", "/settings/volume"),
+    Column::plain("folder", "/settings/folder"),
+    Column::plain("extra hosts", "/settings/add_host"),
     Column::plain("role", "/settings/role"),
     Column::plain("egress", "/settings/egress"),
     Column::plain("spread", "/settings/spread"),
@@ -153,6 +169,8 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
         cpus: spec.vm.cpus,
         memory_mib: spec.vm.memory_mib,
         settings: SettingsView::new(*spec.vm.options.clone().unwrap_or_default()),
+        scaling: ScalingSettings::of(spec),
+        redirect: spec.redirects(),
         http_port: (!spec.routes.is_empty()).then(|| spec.routed_port()),
         tls: spec.tls.as_ref().map(ToString::to_string),
         certificates: certificates::views(&call, &metadata, spec),

@@ -5,12 +5,14 @@ pub(crate) mod claims;
 pub(crate) mod declared;
 mod delete;
 mod deploy;
-mod inspect;
+pub(crate) mod inspect;
 mod list;
 mod logs;
+mod maintenance;
 mod restart;
 mod rollback;
 mod scale;
+mod scaling;
 mod settings;
 pub(crate) mod view;
 pub(crate) mod wait;
@@ -38,6 +40,7 @@ pub(crate) fn operations() -> Vec<Operation<Ports>> {
         inspect::operation(),
         list::operation(),
         logs::operation(),
+        maintenance::operation(),
         restart::operation(),
         rollback::operation(),
         scale::operation(),

@@ -26,7 +26,7 @@ pub(super) fn operation() -> Operation<Ports> {
     Operation::new("app.scale", "Set the number of an app's replicas", route, run)
         .docs(
             "Surplus replicas finish their connections first. With 0, the app keeps its settings, ports and \
-             volumes.",
+             volumes, and nothing wakes it. With `--max-replicas`, the number is the minimum.",
         )
         .examples(&[Example { command: "muster app scale web 5 --wait", says: "run five replicas" }])
         .changes_state(Permission::Operate, Idempotency::Idempotent)

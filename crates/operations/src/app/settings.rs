@@ -19,9 +19,14 @@ pub(super) struct AppSettings {
     pub replicas: Option<u32>,
     #[serde(flatten)]
     pub vm: Settings,
-    /// Route HTTP requests for `HOST[/PATH]` to this app, at every node.
+    /// Route HTTP requests for `HOST[/PATH]` to this app, at every node. `*.example.com` stands for any one label.
     #[schemars(length(max = 32))]
     host: Option<Vec<String>>,
+    /// Redirect requests for one host to another, each `FROM[=TO]`; by default to the first `host`.
+    #[schemars(length(max = 32))]
+    redirect: Option<Vec<String>>,
+    #[serde(flatten)]
+    scaling: super::scaling::ScalingSettings,
     /// The port in the replicas that `host` routes to; by default the first published one, or 80.
     #[schemars(range(min = 1, max = 65_535))]
     http_port: Option<u16>,
@@ -43,7 +48,7 @@ pub(super) struct AppSettings {
     response_timeout: Option<String>,
     /// The time for the body of an HTTP request, beside a second for every 1,000 bytes; by default `1m`.
     upload_timeout: Option<String>,
-    /// How long a request or connection waits while no replica is ready; by default `5s`.
+    /// How long a request or connection waits while no replica is ready; by default `5s`, and `60s` if the app can sleep.
     replica_wait: Option<String>,
     /// Roll back if no further replica becomes ready for this long; by default `3m`.
     ready_timeout: Option<String>,
@@ -73,13 +78,9 @@ impl AppSettings {
                 AppSpec::new(self.vm.create(metadata, options)?)
             }
         };
-        if let Some(hosts) = &self.host {
-            spec.routes = hosts
-                .iter()
-                .map(|host| host.parse::<Route>())
-                .collect::<Result<_, _>>()
-                .map_err(|error| not_valid("host", error))?;
-        }
+        spec.routes =
+            routes(&self.host.unwrap_or_else(|| spec.hosts()), &self.redirect.unwrap_or_else(|| spec.redirects()))?;
+        self.scaling.apply(&mut spec)?;
         set(&mut spec.http_port, self.http_port.map(Some));
         set(&mut spec.tls, self.tls.as_deref().map(parse_tls).transpose()?.map(Some));
         set(&mut spec.ready_port, self.ready_port.map(Some));
@@ -113,6 +114,38 @@ impl AppSettings {
     }
 }
 
+fn routes(hosts: &[String], redirects: &[String]) -> Result<Vec<Route>, OpError> {
+    let mut routes: Vec<Route> =
+        hosts.iter().map(|host| host.parse()).collect::<Result<_, _>>().map_err(|error| not_valid("host", error))?;
+    for text in redirects {
+        let first = routes.first().ok_or_else(|| OpError::field("host", "is required with `--redirect`"))?;
+        let (from, to) = text.split_once('=').unwrap_or((text, &first.host));
+        let host = |text: &str| text.parse::<Route>().ok().filter(|route| route.path.is_empty());
+        let Some((from, to)) = host(from).zip(host(to).filter(|to| !to.is_wildcard())) else {
+            return Err(must_be(
+                "redirect",
+                "two host names such as www.example.com=example.com, the second without a wildcard",
+                text,
+            ));
+        };
+        if routes.iter().any(|route| route.conflicts_with(&from)) {
+            return Err(OpError::field("redirect", format!("is refused: {from} has a route or redirect already")));
+        }
+        routes.push(Route { redirect: Some(to.host), ..from });
+    }
+    let route_of = |host: &str| routes.iter().find(|route| route.host == host && route.path.is_empty());
+    for to in routes.iter().filter_map(|route| route.redirect.as_deref()) {
+        let next = route_of(to).or_else(|| route_of(&format!("*.{}", to.split_once('.')?.1)));
+        if next.is_some_and(|route| route.redirect.is_some()) {
+            return Err(OpError::field(
+                "redirect",
+                format!("is refused: it leads to {to}, which is redirected itself"),
+            ));
+        }
+    }
+    Ok(routes)
+}
+
 /// An app without limits of its own needs no cluster version 5.
 fn set_limits(spec: &mut AppSpec, limits: TrafficLimits) {
     spec.limits = (limits != TrafficLimits::default()).then_some(limits);
@@ -129,6 +162,10 @@ fn parse_tls(text: &str) -> Result<Tls, OpError> {
 fn check(spec: &AppSpec) -> Result<(), OpError> {
     if spec.routes.is_empty() && (spec.tls.is_some() || spec.http_port.is_some()) {
         return Err(OpError::field("host", "is required with `--tls` and `--http-port`"));
+    }
+    if spec.tls == Some(Tls::Acme) && spec.routes.iter().any(Route::is_wildcard) {
+        return Err(OpError::field("tls", "cannot be `acme` for a wildcard host, which needs a proof in DNS")
+            .hint("get the certificate elsewhere, and use `--tls secret:NAME`"));
     }
     if spec.project.is_none() && !spec.aliases.is_empty() {
         return Err(OpError::field("project", "is required with `--alias`"));
@@ -163,6 +200,7 @@ pub(super) fn unset(spec: &mut AppSpec, setting: &str) -> Result<(), OpError> {
             spec.http_port = None;
             spec.tls = None;
         }
+        "redirect" => spec.routes.retain(|route| route.redirect.is_none()),
         "http-port" => spec.http_port = None,
         "tls" => spec.tls = None,
         "after" => spec.after.clear(),
@@ -179,6 +217,7 @@ pub(super) fn unset(spec: &mut AppSpec, setting: &str) -> Result<(), OpError> {
         "replica-wait" => set_limits(spec, TrafficLimits { replica_wait_ms: None, ..spec.limits() }),
         "stop-first" => spec.stop_first = false,
         "restart" => spec.vm.options.get_or_insert_default().policy.restart = Restart::Always,
+        other if super::scaling::unset(spec, other) => {}
         _ => return crate::vm::update::unset(&mut spec.vm, setting),
     }
     Ok(())

@@ -16,13 +16,21 @@ use crate::silent_nodes::SilentNodes;
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub struct AppView {
     pub name: String,
-    /// `ready`, `deploying`, `rolling back`, `degraded`, `failed`, `completed`, `stopped` or `deleting`.
+    /// `ready`, `deploying`, `rolling back`, `degraded`, `failed`, `completed`, `sleeping`, `scaling`, `stopped` or `deleting`.
     pub state: String,
     /// The revision that all replicas should have.
     pub revision: u64,
     image: String,
     /// How many replicas it should have.
     pub replicas: u32,
+    /// The number that was set for it. It has more while it scales, and none while it sleeps.
+    #[serde(default)]
+    pub min_replicas: u32,
+    /// Why it last scaled, fell asleep or woke.
+    scaled_because: Option<String>,
+    /// The entrance shows its maintenance page.
+    #[serde(default)]
+    pub maintenance: bool,
     /// How many get traffic, of any revision.
     pub ready: u32,
     /// How many of that revision are ready, or have completed.
@@ -52,6 +60,7 @@ pub struct ReplicaView {
 
 const READY: &str = "ready";
 const COMPLETED: &str = "completed";
+const SLEEPING: &str = "sleeping";
 const STOPPED: &str = "stopped";
 
 impl AppView {
@@ -68,25 +77,36 @@ impl AppView {
             |vm: &&ReplicaView| vm.revision == app.target && [READY, COMPLETED].contains(&vm.state.as_str());
         let updated = vms.iter().filter(is_updated).count() as u32;
         let has_others = app.replicas.values().any(|replica| replica.revision != app.target && !replica.retired);
+        let has_trouble = |vm: &ReplicaView| {
+            vm.restarts > 0
+                || (vm.state == "pending" && !vm.reason.is_empty())
+                || ["unready", "failed", "unreachable"].contains(&vm.state.as_str())
+        };
+        let is_scaling = app.scaled.is_some()
+            && !vms.iter().any(has_trouble)
+            && (updated >= app.wanted() || metadata.replica_obstacle(app).is_none());
         let state = match app.failed {
             _ if app.deleting => "deleting",
             _ if app.count == 0 => STOPPED,
+            _ if app.is_asleep() => SLEEPING,
             Some(failed) if failed == app.target => "failed",
             Some(_) if has_others => "rolling back",
             _ if app.stable != Some(app.target) || has_others => "deploying",
-            _ if updated < app.count => "degraded",
+            _ if updated < app.wanted() && is_scaling => "scaling",
+            _ if updated < app.wanted() => "degraded",
             _ if ready == 0 => COMPLETED,
             _ => READY,
         };
         let reason = match app.failed.zip(app.failure()) {
             Some((revision, failure)) => format!("revision {revision} failed: {}", failure.reason),
-            None if updated < app.count => {
+            None if updated < app.wanted() => {
                 let troubled = vms.iter().find(|vm| !vm.reason.is_empty() && app.stable == Some(app.target));
                 metadata
                     .replica_obstacle(app)
                     .or(troubled.map(|vm| format!("{}: {}", vm.name, vm.reason)))
                     .unwrap_or_default()
             }
+            None if app.maintenance.is_some() => "its hosts show the maintenance page".to_owned(),
             None => String::new(),
         };
         let spec = app.spec();
@@ -95,10 +115,13 @@ impl AppView {
             state: state.into(),
             revision: app.target,
             image: spec.vm.image.clone(),
-            replicas: app.count,
+            replicas: app.wanted(),
+            min_replicas: app.count,
+            scaled_because: app.scaled.as_ref().map(|scaled| scaled.reason.clone()),
+            maintenance: app.maintenance.is_some(),
             ready,
             updated,
-            host: spec.routes.iter().map(ToString::to_string).collect(),
+            host: spec.hosts(),
             publish: spec.vm.published_ports().iter().map(ToString::to_string).collect(),
             reason,
             age_ms: age_ms(call, app.created),
@@ -110,7 +133,7 @@ impl AppView {
     pub(super) fn is_settled(&self) -> bool {
         match self.state.as_str() {
             READY | COMPLETED => self.updated == self.replicas,
-            STOPPED => self.vms.is_empty(),
+            STOPPED | SLEEPING => self.vms.is_empty(),
             _ => false,
         }
     }

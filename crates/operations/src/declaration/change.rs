@@ -17,12 +17,15 @@ const VALUE_COLUMNS_MAX: usize = 1_000;
 pub struct Change {
     /// `create`, `update` or `delete`.
     pub action: String,
-    /// `cluster`, `topic`, `volume`, `secret`, `vm`, `app`, `user` or `acl`.
+    /// `cluster`, `topic`, `volume`, `secret`, `vm`, `app`, `user` or `acl`. The command line adds `image`.
     pub kind: String,
     /// Of an ACL, its user. Of the cluster, `settings`.
     pub name: String,
     /// Where its entry begins in the file.
     pub line: usize,
+    /// The command line names the file of that line, if it is not the first of a Compose project.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
     pub(crate) fields: Vec<Difference>,
     /// A consequence, such as a restart.
     pub note: Option<String>,

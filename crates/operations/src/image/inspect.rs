@@ -31,6 +31,9 @@ pub struct Output {
     workdir: String,
     stop_signal: String,
     health_check: Option<String>,
+    /// The paths that it declares as `VOLUME`.
+    #[serde(default)]
+    pub volumes: Vec<String>,
 }
 
 const FIELDS: &[Column] = &[
@@ -49,6 +52,7 @@ const FIELDS: &[Column] = &[
     Column::plain("workdir", "/workdir"),
     Column::plain("stop signal", "/stop_signal"),
     Column::plain("health check", "/health_check"),
+    Column::plain("volumes", "/volumes"),
     Column::duration("age", "/age_ms"),
 ];
 
@@ -64,10 +68,21 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = input.state.read(&call).await?;
     let record = super::find(&metadata, &input.name)?;
-    let ImageConfig { entrypoint, command, env, user, workdir, stop_signal, health, template: _ } =
+    let ImageConfig { entrypoint, command, env, user, workdir, stop_signal, health, volumes, template: _ } =
         record.image.config.clone();
     let health_check = health.as_deref().map(crate::image::health_check);
     let (image, vms) =
         (super::view(&call, &metadata, &input.name, record), super::users(&call, &metadata, &record.image));
-    Ok(Output { image, vms, entrypoint, command, env, user, workdir, stop_signal, health_check })
+    Ok(Output {
+        image,
+        vms,
+        entrypoint,
+        command,
+        env,
+        user,
+        workdir,
+        stop_signal,
+        health_check,
+        volumes: volumes.unwrap_or_default(),
+    })
 }

@@ -38,6 +38,10 @@ struct Input {
     /// Also return the calls that make the changes. They repeat values of the file that are otherwise hidden.
     #[serde(default)]
     steps: bool,
+    /// Plan as if these images had just been imported, as the command line does before it builds them.
+    #[serde(default)]
+    #[schemars(length(max = 1_000), inner(length(min = 1, max = 255)))]
+    new_images: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -75,7 +79,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let (file, manifest) = read(&input.file)?;
     let state = Metadata::clone(&*latest(&call).await?);
     let volume_node = crate::volume::declared::default_node(&call, &state, &manifest).await;
-    let planner = Planner {
+    let mut planner = Planner {
         call: &call,
         manifest: &manifest,
         state,
@@ -83,6 +87,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
         acls: Default::default(),
         held_defaults: Default::default(),
     };
+    input.new_images.iter().try_for_each(|name| crate::vm::declared::expect_image(&mut planner, name))?;
     let (unchanged, mut changes): (Vec<_>, Vec<_>) =
         planner.plan(&file)?.into_iter().partition(|it| it.steps.is_empty());
     if !input.steps {

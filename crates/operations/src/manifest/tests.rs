@@ -54,7 +54,7 @@ vms:
   io_rate: 1500K
   iops: 100
   cloud_init: hunter2
-- {name: idle, state: stopped, pid_1: yes, hostname: box}
+- {name: idle, state: stopped, pid_1: yes, hostname: box, folder: "files:/srv", add_host: "db=::1"}
 users:
 - {name: ann, role: [viewer, operator:shop-]}
 acls:
@@ -71,7 +71,7 @@ fn ask(world: &Arc<World>, operation: &str, input: Value) -> Result<Value, OpErr
 }
 
 fn import(world: &World, name: &str, digit: &str) {
-    let kind = compute::ImageKind::System;
+    let kind = if name == "files" { compute::ImageKind::Container } else { compute::ImageKind::System };
     let image = compute::ImageRef { digest: digit.repeat(64), kind, bytes: 1, config: Default::default() };
     let record = Box::new(ImageRecord { image, source: String::new(), fingerprint: None, imported: base::Wall(0) });
     world
@@ -82,6 +82,7 @@ fn cluster() -> Arc<World> {
     let world = World::new(2);
     // `ask()` does not follow the stream of `vm.wait`.
     world.hang_ups();
+    import(&world, "files", "f");
     import(&world, "system", "0");
     ask(&world, "secret.put", json!({ "name": "db", "value": "x" })).unwrap();
     world

@@ -29,6 +29,7 @@ pub(crate) fn check_clone(spec: &VmSpec) -> Result<(), OpError> {
         ("cpus", spec.cpus != template.cpus),
         ("memory_mib", spec.memory_mib != template.memory_mib),
         ("volume", !options.disks.volumes.is_empty()),
+        ("folder", options.disks.folders.is_some()),
         ("keep_root", options.disks.keep_root),
         ("root_size", options.disks.root_bytes.is_some()),
     ];

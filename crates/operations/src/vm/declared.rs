@@ -87,8 +87,13 @@ pub(crate) fn pull_if_missing(planner: &mut Planner<'_>, change: &mut Change, na
     if !is_reference || planner.state.images.contains_key(name) {
         return Ok(());
     }
-    require(&planner.call.principal, Role::Operator, name)?;
     change.step("image.pull", json!({ "reference": name }));
+    expect_image(planner, name)
+}
+
+/// Plans on as if the name stood for a new image, of which nothing is known yet.
+pub(crate) fn expect_image(planner: &mut Planner<'_>, name: &str) -> Result<(), OpError> {
+    require(&planner.call.principal, Role::Operator, name)?;
     let image =
         ImageRef { digest: NOT_PULLED.into(), kind: ImageKind::Container, bytes: 0, config: Default::default() };
     let record =
@@ -101,6 +106,11 @@ pub(crate) fn pull_if_missing(planner: &mut Planner<'_>, change: &mut Change, na
 fn has_newer_image(planner: &Planner<'_>, spec: &VmSpec) -> bool {
     let named = planner.state.images.get(&spec.image).filter(|_| planner.call.principal.sees(&spec.image));
     named.is_some_and(|record| Some(&record.image) != spec.imported_image())
+}
+
+fn has_newer_folder(planner: &Planner<'_>, spec: &VmSpec) -> bool {
+    let mut seen = spec.folders().iter().filter(|folder| planner.call.principal.sees(&folder.name));
+    seen.any(|folder| planner.state.images.get(&folder.name).is_some_and(|it| it.image.digest != folder.image.digest))
 }
 
 /// A VM that is being deleted counts as gone.
@@ -155,7 +165,7 @@ fn update(planner: &mut Planner<'_>, change: &mut Change, entry: &Value, mut inp
     let before = describe(&planner.state, &vm.spec);
     let spec = complete(planner, &vm.spec, entry, &mut input)?;
     change.note = has_newer_image(planner, &spec).then(|| IMAGE_KEPT.into());
-    let same_image = spec.imported_image() == vm.spec.imported_image();
+    let same_image = spec.images().eq(vm.spec.images());
     if same_image && comparable(describe(&planner.state, &spec)) == comparable(before) {
         return Ok(());
     }
@@ -194,9 +204,12 @@ pub(crate) fn complete(
     input["cpus"] = entry.get("cpus").cloned().unwrap_or(cpus.into());
     let renews_image = has_newer_image(planner, current) && !(current.keeps_root() && entry["keep_root"] == true);
     // Naming them again would need roles for them.
-    for field in ["image", "volume", "secret"] {
-        if input[field] == before[field] && !(field == "image" && renews_image) {
-            input[field].take();
+    for (field, is_renewed) in
+        [("image", renews_image), ("folder", has_newer_folder(planner, current)), ("volume", false), ("secret", false)]
+    {
+        if input[field] == before[field] && !is_renewed {
+            // An older node that takes the step refuses a field that it does not know, even a null.
+            input.as_object_mut().map(|fields| fields.remove(field));
         }
     }
     let (settings, mut spec) = (typed::<Settings>(input)?, current.clone());

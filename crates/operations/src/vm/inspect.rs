@@ -71,6 +71,8 @@ const LINES: &[Column] = &[
     Column::plain("egress", "/settings/egress"),
     Column::plain("role", "/settings/role"),
     Column::plain("volume", "/settings/volume"),
+    Column::plain("folder", "/settings/folder"),
+    Column::plain("extra hosts", "/settings/add_host"),
     Column::plain("keep root", "/settings/keep_root"),
     Column::plain("root size", "/settings/root_size"),
     Column::plain("cpu percent", "/settings/cpu_percent"),

@@ -35,6 +35,9 @@ pub(super) struct ProgramSettings {
     /// The guest's host name; by default the VM's name.
     #[schemars(length(min = 1, max = 64))]
     hostname: Option<String>,
+    /// Further lines of its `/etc/hosts`, each `NAME=ADDRESS`.
+    #[schemars(length(max = 256))]
+    add_host: Option<Vec<String>>,
     /// The signal that asks the program to end; by default the image's, or TERM.
     stop_signal: Option<String>,
     /// How long it may take to end before it is killed; by default `10s`, and `60s` for a whole system.
@@ -72,6 +75,18 @@ struct File {
     mode: Option<String>,
 }
 
+/// Docker's spellings work too: `NAME:ADDRESS`, and an address in brackets.
+fn extra_host(text: &str) -> Result<(String, std::net::IpAddr), OpError> {
+    let is_name = |name: &str| {
+        (1..=253).contains(&name.len())
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
+    };
+    let parts = text.split_once(['=', ':']).filter(|(name, _)| is_name(name));
+    let host =
+        parts.and_then(|(name, address)| Some((name.to_owned(), address.trim_matches(['[', ']', ' ']).parse().ok()?)));
+    host.ok_or_else(|| must_be("add_host", "NAME=ADDRESS, such as db.internal=10.0.0.5", text))
+}
+
 impl ProgramSettings {
     /// The names of the secrets that it adds.
     pub fn secrets(&self) -> impl Iterator<Item = &str> {
@@ -89,6 +104,10 @@ impl ProgramSettings {
         );
         set(&mut program.pid_1, self.pid_1.map(|wanted| wanted.then_some(true)));
         set(&mut program.hostname, self.hostname.map(Some));
+        if let Some(hosts) = self.add_host {
+            let hosts: Vec<_> = hosts.iter().map(|text| extra_host(text)).collect::<Result<_, _>>()?;
+            program.extra_hosts = Some(hosts).filter(|hosts| !hosts.is_empty());
+        }
         set(&mut program.user, self.user.map(Some));
         set(&mut program.workdir, self.workdir.map(Some));
         set(&mut program.stop_signal, self.stop_signal.map(|signal| Some(signal.to_uppercase())));

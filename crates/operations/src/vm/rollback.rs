@@ -51,6 +51,9 @@ pub(crate) fn authorize(call: &Call<Ports>, current: &VmSpec, previous: &VmSpec)
     for secret in previous.secrets().filter(|secret| current.secrets().all(|kept| kept != *secret)) {
         require(&call.principal, Role::Operator, secret)?;
     }
+    for folder in previous.folders().iter().filter(|folder| !current.folders().contains(folder)) {
+        rpc::require(&call.principal, rpc::Role::Viewer, &folder.name)?;
+    }
     if previous.imported_image().is_some_and(|image| current.imported_image() != Some(image)) {
         require(&call.principal, Role::Viewer, &previous.image)?;
     }

@@ -70,8 +70,10 @@ pub(crate) struct Settings {
     /// Let it use Kafka and the API of this cluster, with these roles: each `ROLE[:PREFIX]`, or `none` for ACLs alone.
     #[schemars(length(max = 32))]
     role: Option<Vec<String>>,
-    /// Volumes to mount, each `NAME:/PATH[:ro]`. They tie the VM to their node.
+    /// Volumes to mount, each `NAME:/PATH[:ro]`. They tie the VM to their node. With `:nocopy`, a new one does not get the image's files.
     volume: Option<Vec<String>>,
+    /// Read-only folders, each `IMAGE:/PATH`; the command line also takes `./FOLDER:/PATH`. One at the path of a new volume fills it.
+    folder: Option<Vec<String>>,
     /// Keep the root disk from one start to the next. This ties the VM to its node.
     keep_root: Option<bool>,
     /// Size of the root disk, such as `20G`.
@@ -142,7 +144,13 @@ impl Settings {
         volumes
             .chain(self.program.secrets())
             .try_for_each(|name| rpc::require(&call.principal, Role::Operator, name))?;
-        self.image.iter().chain(&self.template).try_for_each(|image| crate::image::authorize(call, metadata, image))
+        let folders = self.folder.iter().flatten().map(|text| references::folder_image(text));
+        self.image
+            .iter()
+            .chain(&self.template)
+            .map(String::as_str)
+            .chain(folders)
+            .try_for_each(|image| crate::image::authorize(call, metadata, image))
     }
 
     /// The warning for a clone that may connect anywhere, although the VM that its programs come from could not.
@@ -264,6 +272,9 @@ impl Settings {
         if let Some(mounts) = &self.volume {
             options.disks.volumes = references::volumes(metadata, mounts)?;
         }
+        if let Some(mounts) = &self.folder {
+            options.disks.folders = references::folders(metadata, mounts)?;
+        }
         if let Some(text) = &self.root_size {
             let bytes = size("root_size", text, ROOT_BYTES_MIN)?;
             let is_kept = options.disks.keep_root && self.keep_root != Some(false);
@@ -324,6 +335,13 @@ fn check_whole(options: &VmOptions) -> Result<(), OpError> {
     if options.program.hostname.is_some() && image_kind(options) == Some(ImageKind::System) {
         return Err(OpError::field("hostname", "is set by cloud-init in a whole system"));
     }
+    for (field, is_set) in
+        [("folder", options.disks.folders.is_some()), ("add_host", options.program.extra_hosts.is_some())]
+    {
+        if is_set && image_kind(options) == Some(ImageKind::System) {
+            return Err(OpError::field(field, "is not possible in a whole system; use cloud-init"));
+        }
+    }
     if options.cloud_init.is_some() && image_kind(options) != Some(ImageKind::System) {
         return Err(OpError::field("cloud_init", "needs the image of a whole system"));
     }
@@ -338,9 +356,8 @@ fn check_whole(options: &VmOptions) -> Result<(), OpError> {
             bytes.div_ceil(1 << 10),
             VM_SETTINGS_BYTES_MAX >> 10
         );
-        return Err(
-            OpError::new(base::ErrorCode::TooLarge, message).hint("put large files into the image or on a volume")
-        );
+        return Err(OpError::new(base::ErrorCode::TooLarge, message)
+            .hint("put large files into the image, a folder or a volume"));
     }
     Ok(())
 }

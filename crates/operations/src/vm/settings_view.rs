@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use compute::{Restart, VmOptions, VolumeMount};
+use compute::{Restart, VmOptions};
 use rpc::human::{bytes, duration};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -39,7 +39,11 @@ pub struct SettingsView {
     egress: Option<Vec<String>>,
     #[serde(default)]
     role: Vec<String>,
-    volume: Vec<String>,
+    pub volume: Vec<String>,
+    #[serde(default)]
+    folder: Vec<String>,
+    #[serde(default)]
+    add_host: Vec<String>,
     keep_root: Option<bool>,
     root_size: Option<String>,
     cpu_percent: Option<u32>,
@@ -55,7 +59,6 @@ impl SettingsView {
         let health_check = options.health_check().map(health_check);
         let VmOptions { image, program, network, disks, policy, limits, cloud_init, roles, conventions: _ } = options;
         let size = |size: u64| bytes(size as usize);
-        let mount = |it: &VolumeMount| format!("{}:{}{}", it.name, it.path, if it.read_only { ":ro" } else { "" });
         SettingsView {
             image_digest: image.map(|image| image.digest),
             entrypoint: program.entrypoint,
@@ -82,7 +85,9 @@ impl SettingsView {
             publish: network.publish.iter().map(ToString::to_string).collect(),
             egress: network.egress.map(|rules| if rules.is_empty() { vec!["none".to_owned()] } else { rules }),
             role: super::roles::texts(roles.as_deref()),
-            volume: disks.volumes.iter().map(mount).collect(),
+            volume: disks.volumes.iter().map(ToString::to_string).collect(),
+            folder: disks.folders().iter().map(ToString::to_string).collect(),
+            add_host: program.extra_hosts.iter().flatten().map(|(name, address)| format!("{name}={address}")).collect(),
             keep_root: disks.keep_root.then_some(true),
             root_size: disks.root_bytes.map(size),
             cpu_percent: limits.cpu_percent,

@@ -154,6 +154,8 @@ pub(crate) fn unset(spec: &mut VmSpec, setting: &str) -> Result<(), OpError> {
         ("egress", None) => options.network.egress = None,
         ("role", None) => options.roles = None,
         ("volume", None) => options.disks.volumes.clear(),
+        ("folder", None) => options.disks.folders = None,
+        ("add-host", None) => program.extra_hosts = None,
         ("keep-root", None) => options.disks.keep_root = false,
         ("root-size", None) => options.disks.root_bytes = None,
         ("cpu-percent", None) => options.limits.cpu_percent = None,

@@ -1,7 +1,7 @@
 //! `volume.create`: creates an empty volume.
 
 use base::NodeId;
-use compute::VolumeChange;
+use compute::{VolumeChange, VolumeOwner};
 use futures::future::join_all;
 use metadata::Metadata;
 use ports::{Ports, VolumeSpace};
@@ -24,6 +24,12 @@ struct Input {
     size: String,
     /// The node that stores it, by name or id. By default the one with the most free space.
     node: Option<String>,
+    /// The project to which it belongs: `project delete --volumes` deletes it.
+    #[schemars(length(min = 1, max = 48))]
+    project: Option<String>,
+    /// It is a cache of that project. It is not backed up, and any `project delete` deletes it.
+    #[serde(default)]
+    cache: bool,
 }
 
 pub(super) fn size() -> String {
@@ -48,12 +54,24 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: Input) -> Result<VolumeView, OpError> {
     let size_mib = super::size_mib(&input.size)?;
+    if input.cache && input.project.is_none() {
+        return Err(OpError::field("project", "is required with `--cache`"));
+    }
+    let owner = input.project.map(|project| owner(&call, project, input.cache)).transpose()?;
     let metadata = latest(&call).await?;
     let node = match &input.node {
         Some(wanted) => find_node(&metadata, wanted)?,
         None => choose_node(&call, &metadata).await?,
     };
-    Task::begin(call, &input.name, VolumeChange::Create { node, size_mib }).await?.finish().await?.view()
+    Task::begin(call, &input.name, VolumeChange::Create { node, size_mib, owner }).await?.finish().await?.view()
+}
+
+pub(super) fn owner(call: &Call<Ports>, project: String, is_cache: bool) -> Result<VolumeOwner, OpError> {
+    if metadata::valid_vm_name(&project).is_err() {
+        return Err(OpError::field("project", "must be lower-case letters, digits and inner `-`"));
+    }
+    crate::rights::claim(call, &format!("{project}-"))?;
+    Ok(VolumeOwner { project, is_cache })
 }
 
 /// Of the nodes that answer, the one with the most free space; one that can run VMs if there is any.

@@ -25,6 +25,9 @@ struct Entry {
     /// `node` is only a preference: another one is used if there is no such node, or if the volume exists elsewhere.
     #[serde(default)]
     node_optional: bool,
+    /// It counts only when the volume is created.
+    #[schemars(length(min = 1, max = 48))]
+    project: Option<String>,
 }
 
 fn size(mib: u64) -> String {
@@ -32,9 +35,15 @@ fn size(mib: u64) -> String {
 }
 
 fn export(call: &Call<Ports>, metadata: &Metadata) -> Vec<Value> {
-    let is_shown = |it: &&VolumeRecord| call.principal.sees(&it.name) && unusable(call, metadata, it).is_none();
+    let is_shown =
+        |it: &&VolumeRecord| call.principal.sees(&it.name) && !it.is_cache() && unusable(call, metadata, it).is_none();
     // The record does not say whether somebody chose the node.
-    let entry = |it: &VolumeRecord| json!({ "name": it.name, "size": size(it.size_mib), "node": node_name(metadata, it.node), "node_optional": true });
+    let entry = |it: &VolumeRecord| {
+        concise(json!({
+            "name": it.name, "size": size(it.size_mib), "node": node_name(metadata, it.node), "node_optional": true,
+            "project": it.project(),
+        }))
+    };
     metadata.volumes.values().filter(is_shown).map(entry).collect()
 }
 
@@ -83,9 +92,15 @@ fn create(planner: &mut Planner<'_>, change: &mut Change, entry: Entry, node: Op
     let size_mib = super::size_mib(&entry.size.unwrap_or_else(super::create::size))?;
     let node = node.or_else(|| node_of_its_vm(planner, &entry.name)).or(planner.volume_node);
     let node = node.ok_or_else(|| OpError::field("node", "cannot be chosen: no active node answers"))?;
-    rehearse(planner, &entry.name, VolumeChange::Create { node, size_mib })?;
+    // Whoever may only update some apps of a project can still give them volumes.
+    let owner = entry.project.and_then(|project| super::create::owner(planner.call, project, false).ok());
+    let project = owner.as_ref().map(|owner| owner.project.clone());
+    rehearse(planner, &entry.name, VolumeChange::Create { node, size_mib, owner })?;
     change.compare(&Value::Null, &concise(json!({ "size": size(size_mib), "node": entry.node })));
-    change.step("volume.create", json!({ "name": entry.name, "size": size(size_mib), "node": node.0.to_string() }));
+    change.step(
+        "volume.create",
+        concise(json!({ "name": entry.name, "size": size(size_mib), "node": node.0.to_string(), "project": project })),
+    );
     Ok(())
 }
 

@@ -12,7 +12,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     let route = (Method::Delete, "/v1/volumes/{name}");
     Operation::new("volume.delete", "Delete a volume and its snapshots", route, run)
         .docs(
-            "This is irreversible, and nothing else deletes a volume. It is refused while a VM has the volume, \
+            "This is irreversible. It is refused while a VM has the volume, \
              even a stopped one. Clones are not affected.",
         )
         .examples(&[Example { command: "muster volume delete data", says: "delete data with everything on it" }])

@@ -9,9 +9,9 @@ use super::{ByName, VolumeView};
 use crate::common::{age_ms, fan_out_deadline, latest};
 
 #[derive(Serialize, Deserialize, JsonSchema)]
-struct Output {
+pub struct Output {
     #[serde(flatten)]
-    volume: VolumeView,
+    pub volume: VolumeView,
     #[serde(flatten)]
     stored: Stored,
     /// The oldest first.
@@ -42,6 +42,7 @@ const LINES: &[Column] = &[
     Column::plain("node", "/node"),
     Column { title: "size", pointer: "/size_mib", cell: Cell::Mebibytes },
     Column { title: "used", pointer: "/used_mib", cell: Cell::Mebibytes },
+    Column::plain("project", "/project"),
     Column::plain("attached to", "/vms"),
     Column::plain("file", "/file"),
     Column::duration("age", "/age_ms"),

@@ -62,22 +62,29 @@ struct BySnapshot {
 
 /// A volume.
 #[derive(Serialize, Deserialize, JsonSchema)]
-struct VolumeView {
+pub struct VolumeView {
     name: String,
     id: u64,
     /// `ready`, `creating`, `cloning`, `growing`, `snapshotting`, `restoring`, `deleting-snapshot`, `deleting`, `failed`
     /// (it could not be created), `unreachable` (its node does not answer) or `lost` (its node was removed).
     /// `inspect` also knows `missing` (its file is gone).
-    state: String,
+    pub state: String,
     /// What went wrong, if anything.
     reason: String,
     /// The node that has its files.
     node: String,
     /// How long that node has been unreachable; null if it answers, or if that time is unknown.
-    unreachable_ms: Option<u64>,
+    pub unreachable_ms: Option<u64>,
     size_mib: u64,
     /// The VMs that it is attached to, whether they run or not.
-    vms: Vec<String>,
+    pub vms: Vec<String>,
+    project: Option<String>,
+    /// It is a cache of that project, and is not backed up.
+    #[serde(default)]
+    pub cache: bool,
+    /// Its last writer did not power off.
+    #[serde(default)]
+    pub unclean: bool,
     snapshot_count: usize,
     age_ms: u64,
 }
@@ -108,6 +115,9 @@ fn view(call: &Call<Ports>, metadata: &Metadata, volume: &VolumeRecord) -> Volum
             .map(|(vm, _)| vm.name.clone())
             .filter(|name| call.principal.sees(name))
             .collect(),
+        project: volume.project().map(str::to_owned),
+        cache: volume.is_cache(),
+        unclean: volume.unclean.is_some(),
         snapshot_count: volume.snapshots.len(),
         age_ms: age_ms(call, volume.created),
     }

@@ -24,7 +24,7 @@ fn finish(world: &World, name: &str, task: u64) {
 /// Volume `a` with the snapshot `old` on node1, volume `b` on node2.
 fn world() -> Arc<World> {
     let world = World::new(2);
-    let create = |node| VolumeChange::Create { node: NodeId(node), size_mib: 64 };
+    let create = |node| VolumeChange::Create { node: NodeId(node), size_mib: 64, owner: None };
     for (name, change) in [("a", create(1)), ("b", create(2)), ("a", VolumeChange::Snapshot("old".into()))] {
         finish(&world, name, ask(&world, name, change).unwrap());
     }

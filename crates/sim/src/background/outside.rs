@@ -13,7 +13,7 @@ use super::process::ProcessHandle;
 use super::streams::Links;
 use super::twins::{ErlangNodes, Host, StoreFiles};
 use crate::check::background::{
-    Alerts, Backups, Holders, Images, OwnTopics, Webhooks, alerts, apps, images, jobs, own_topics, queue,
+    Alerts, Backups, Holders, Images, OwnTopics, Webhooks, alerts, apps, images, jobs, own_topics, queue, sleep,
 };
 use crate::time::{Nanos, ms};
 
@@ -42,6 +42,7 @@ pub struct Outside {
 
     pub alerts: Alerts,
     pub apps: apps::Apps,
+    pub visits: sleep::Visits,
     pub queue: queue::Queue,
     /// The input of each guest that has got records.
     pub inputs: BTreeMap<base::VmId, Vec<u8>>,
@@ -90,6 +91,7 @@ impl Shared {
             last_backup: None,
             alerts: Alerts::default(),
             apps: apps::Apps::default(),
+            visits: sleep::Visits::default(),
             queue: queue::Queue::default(),
             inputs: BTreeMap::new(),
             backups: Backups::default(),
@@ -187,6 +189,9 @@ impl Outside {
         self.check(apps::AVAILABLE, apps::check_available(command, before, after));
         let verdict = self.apps.check_drained(self.now, before, after);
         self.check(apps::DRAINED, verdict);
+        let verdict = self.visits.check(before, after);
+        self.check(sleep::ONLY_IDLE, verdict);
+        self.check(sleep::BOUNDED, sleep::check_bounds(before, after));
         self.check(jobs::TICKS, jobs::check_ticks(before, after));
         self.check(jobs::CURRENT, jobs::check_attempts(command, before, after));
         self.webhooks.committed(after);

@@ -37,6 +37,7 @@ pub struct WorkerProcess {
 /// The parts of a process that clients and other processes use.
 #[derive(Clone)]
 pub struct ProcessHandle {
+    pub clients: Arc<workers::AppClients>,
     pub gates: Arc<workers::ReplicaGates>,
     pub port: Arc<Port>,
     pub services: Services,
@@ -85,6 +86,7 @@ impl WorkerProcess {
             handle: ProcessHandle {
                 port,
                 services,
+                clients: ports.clients.clone(),
                 gates: ports.gates.clone(),
                 audit: ports.audit,
                 consoles: workers.consoles,

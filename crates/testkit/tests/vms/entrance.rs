@@ -132,3 +132,37 @@ fn an_authority_that_limits_is_left_alone() {
         shell.says("curl -s -H Host:shop.test 127.0.0.1:$HTTP1; wc -l asked", "one node1\n1 asked")
     });
 }
+
+#[test]
+#[ignore = "part of make test-vms"]
+fn wildcards_redirects_and_maintenance_work_with_https() {
+    Folder::scenario("entrance-hosts", |folder| {
+        let (_cluster, shell) = start(folder, 1, "https")?;
+        let shell = shell.with(
+            "get() { curl -sSL --cacert own.pem --connect-to ::127.0.0.1: -w '%{http_code} %{url_effective}' $1; }",
+        );
+        let deploy = |tls| {
+            format!(
+                "muster app deploy web --host shop.test --host '*.shop.test' --redirect www.shop.test --tls {tls} -e V=one --wait {SERVER}"
+            )
+        };
+        let store = |name| {
+            shell.run(&format!("certify own 'DNS:shop.test,DNS:{name}'; cat own.pem own.key | muster secret put own -"))
+        };
+        shell.fails(&deploy("acme"), "needs a proof in DNS")?;
+        store("www.shop.test")?;
+        shell.fails(&deploy("secret:own"), "not valid for *.shop.test")?;
+        store("*.shop.test")?;
+        shell.run(&deploy("secret:own"))?;
+        shell.says("get anna.shop.test:$HTTP1", "200 https://anna.shop.test")?;
+        shell.says("get https://www.shop.test:$HTTPS1/ok", "200 https://shop.test")?;
+        shell.fails("muster app deploy other --host www.shop.test", "leads to app web")?;
+        shell.fails("muster app deploy web --redirect a.test=b.test --redirect b.test=a.test", "redirected itself")?;
+        shell.says("muster export | muster diff -f -", "nothing to change")?;
+        shell.run(
+            "echo 'Gleich zurück' | muster app maintenance web on --page -; muster app deploy web -e V=two --wait",
+        )?;
+        shell.says("get shop.test:$HTTP1/a", "Gleich zurück\n503")?;
+        shell.soon_says("muster app maintenance web off; get shop.test:$HTTP1", "two")
+    });
+}

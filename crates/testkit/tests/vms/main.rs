@@ -1,12 +1,14 @@
 //! The longer tests of virtual machines: `make test-vms`.
 
 mod apps;
+mod builds;
 mod compose;
 mod conventions;
 mod disks;
 mod endings;
 mod entrance;
 mod failover;
+mod folders;
 mod host;
 mod images;
 mod inputs;
@@ -17,6 +19,7 @@ mod programs;
 mod roles;
 mod rounds;
 mod services;
+mod sleep;
 mod systemd;
 mod systems;
 mod templates;

@@ -91,7 +91,7 @@ mod tests {
     }
 
     fn disks(mib: u64, keep_root: bool) -> Disks {
-        Disks { root_bytes: Some(mib << 20), keep_root, volumes: Vec::new() }
+        Disks { root_bytes: Some(mib << 20), keep_root, ..Disks::default() }
     }
 
     #[tokio::test]

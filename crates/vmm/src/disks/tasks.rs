@@ -168,6 +168,7 @@ mod tests {
 
     async fn run(vmm: &Vmm, task: u64, change: VolumeChange) -> Result<(), (ErrorCode, String)> {
         let volume = VolumeRecord {
+            owner: None,
             id: 1,
             name: "data".into(),
             node: NodeId(1),
@@ -194,7 +195,7 @@ mod tests {
             file.write_all_at(&[new], 0).unwrap();
             old[0]
         };
-        let create = || run(&vmm, 1, VolumeChange::Create { node: NodeId(1), size_mib: 16 });
+        let create = || run(&vmm, 1, VolumeChange::Create { node: NodeId(1), size_mib: 16, owner: None });
         let restore = |task| run(&vmm, task, VolumeChange::Restore("old".into()));
         create().await.unwrap();
         swap(1);
@@ -209,7 +210,7 @@ mod tests {
 
         std::fs::remove_file(&disk).unwrap();
         assert!(run(&vmm, 4, VolumeChange::Grow(32)).await.unwrap_err().1.contains("is missing"));
-        let mount = VolumeMount { name: "data".into(), id: 1, path: "/data".into(), read_only: false };
+        let mount = VolumeMount { name: "data".into(), id: 1, path: "/data".into(), read_only: false, nocopy: None };
         assert!(vmm.host.volumes.attach(&mount, "vol0").await.is_err() && !disk.exists());
         restore(5).await.unwrap();
         assert_eq!(swap(5), 1);

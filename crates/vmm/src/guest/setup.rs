@@ -70,6 +70,8 @@ fn plan(spec: &StartVm, options: &VmOptions, node: &str) -> Result<Setup, Launch
     Ok(Setup {
         hostname: hostname.clone(),
         aliases: program.aliases,
+        extra_hosts: program.extra_hosts,
+        folders: options.disks.folders.as_ref().map(|all| all.iter().map(|folder| folder.path.clone()).collect()),
         clone_seed: options.template().map(|_| random_seed()).transpose()?,
         resumed: spec.is_resumed.then_some(true),
         root: match options.image.as_ref().map(|image| image.kind) {
@@ -79,7 +81,11 @@ fn plan(spec: &StartVm, options: &VmOptions, node: &str) -> Result<Setup, Launch
         },
         volumes: mounts
             .iter()
-            .map(|mount| Volume { path: mount.path.clone(), read_only: mount.read_only, seeded })
+            .map(|mount| Volume {
+                path: mount.path.clone(),
+                read_only: mount.read_only,
+                seeded: seeded.filter(|_| mount.nocopy.is_none()),
+            })
             .collect(),
         program: Process {
             arguments,
@@ -145,6 +151,7 @@ mod tests {
             id: 1,
             path: "/a".into(),
             read_only: false,
+            nocopy: None,
         });
         let start = StartVm {
             id: base::VmId(1),

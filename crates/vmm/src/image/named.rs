@@ -61,7 +61,7 @@ fn config_file(kernel: &Path) -> Option<PathBuf> {
 
 /// Whether a VM with these options cannot do without one of [`DRIVERS`].
 pub(crate) fn needs_driver(options: Option<&compute::VmOptions>, driver: &str) -> bool {
-    let has_image = options.is_some_and(|options| options.image.is_some());
+    let has_image = options.is_some_and(|options| options.image.is_some() || options.disks.folders.is_some());
     match driver {
         "virtio_net" => options.is_some_and(|options| !options.network.publish.is_empty()),
         "virtio_blk" | "ext4" => has_image || options.is_some_and(|options| !options.disks.volumes.is_empty()),

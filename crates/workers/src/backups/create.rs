@@ -136,7 +136,7 @@ impl Backups {
         }
         let (state, state_bytes) = self.save_state(writer, &metadata, progress).await?;
         contents.state = state;
-        for volume in metadata.volumes.values().filter(|_| !options.without_volumes) {
+        for volume in metadata.volumes.values().filter(|it| !options.without_volumes && !it.is_cache()) {
             let saved = self.save_volume(writer, volume, progress).await;
             let saved = saved.map_err(|failure| failure.during(&format!("save volume {}", volume.name)))?;
             if let Some(file) = saved {
@@ -274,7 +274,7 @@ impl Backups {
         let mut code = ErrorCode::NotFound;
         let mut reasons = Vec::new();
         for node in holders {
-            match self.download(node, Source::Image(image.clone())).await {
+            match self.download(node, Source::Image(Box::new(image.clone()))).await {
                 Ok(download) => return Ok(download),
                 Err(failure) => {
                     if failure.is_transient() {

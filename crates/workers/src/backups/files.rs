@@ -13,12 +13,12 @@ use crate::Result;
 use crate::ports::Block;
 use crate::transfer::{self, Destination, Download, Source};
 
-/// Whether a name refers to the image, or a VM, app or job boots it.
+/// Whether a name refers to the image, or a VM, app or job needs it.
 pub(super) fn is_in_use(metadata: &Metadata, digest: &str) -> bool {
     let named = metadata.images.values().map(|record| &record.image);
-    let booted = metadata.vms.values().filter_map(|vm| vm.spec.imported_image());
-    let deployed = metadata.app_specs().filter_map(|(_, spec)| spec.vm.imported_image());
-    let of_jobs = metadata.jobs.values().filter_map(|job| job.spec.vm.imported_image());
+    let booted = metadata.vms.values().flat_map(|vm| vm.spec.images());
+    let deployed = metadata.app_specs().flat_map(|(_, spec)| spec.vm.images());
+    let of_jobs = metadata.jobs.values().flat_map(|job| job.spec.vm.images());
     named.chain(booted).chain(of_jobs).chain(deployed).any(|image| image.digest == digest)
 }
 

@@ -16,6 +16,8 @@ use crate::{Failure, Result};
 const NAMES_SHOWN_MAX: usize = 10;
 
 pub(super) struct PlannedVolume<'a> {
+    /// As in the backup.
+    pub record: &'a VolumeRecord,
     pub name: String,
     pub node: NodeId,
     pub file: &'a SavedFile,
@@ -88,7 +90,8 @@ impl<'a> Planner<'a> {
             Restored::Volume(name) => {
                 let (record, file) =
                     self.volume(name).ok_or_else(|| missing("volume", name, self.contents.volumes.keys()))?;
-                plan.volumes.insert(record.id, PlannedVolume { name: named(name), node: self.node_for(record), file });
+                plan.volumes
+                    .insert(record.id, PlannedVolume { name: named(name), node: self.node_for(record), file, record });
             }
             Restored::Vm(name) => {
                 let vm = self.saved.vm(name).ok_or_else(|| missing("VM", name, self.saved.vm_names.keys()))?;
@@ -141,12 +144,13 @@ impl<'a> Planner<'a> {
                 Err(reason) => plan.notes.push(format!("{reason}; restore it with `--topic` and `--as`")),
             }
         }
-        for name in self.saved.volumes.keys() {
+        for (name, _) in self.saved.volumes.iter().filter(|(_, volume)| !volume.is_cache()) {
             let Some((record, file)) = self.volume(name) else {
                 plan.notes.push(format!("volume {name} is not in the backup"));
                 continue;
             };
-            plan.volumes.insert(record.id, PlannedVolume { name: name.clone(), node: self.node_for(record), file });
+            plan.volumes
+                .insert(record.id, PlannedVolume { name: name.clone(), node: self.node_for(record), file, record });
         }
         for (name, record) in &self.saved.images {
             if self.image(plan, &record.image) {
@@ -236,10 +240,13 @@ impl<'a> Planner<'a> {
         for mount in saved.options.iter().flat_map(|options| &options.disks.volumes) {
             let (record, file) = self.volume(&mount.name).ok_or_else(|| lacks(format!("its volume {}", mount.name)))?;
             let name = if name == saved_name { mount.name.clone() } else { format!("{name}-{}", mount.name) };
-            plan.volumes.insert(record.id, PlannedVolume { name, node: self.node_for(record), file });
+            plan.volumes.insert(record.id, PlannedVolume { name, node: self.node_for(record), file, record });
         }
         if saved.imported_image().is_some_and(|image| !self.image(plan, image)) {
             return Err(lacks(format!("its image {}", saved.image)));
+        }
+        if let Some(folder) = saved.folders().iter().find(|folder| !self.image(plan, &folder.image)) {
+            return Err(lacks(format!("its folder {}", folder.name)));
         }
         if let Some(options) = &mut spec.options {
             options.policy.owner = None;

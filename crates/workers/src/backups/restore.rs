@@ -132,7 +132,11 @@ impl Restore<'_> {
         let mut volume_ids = VolumeIds::new();
         for (old_id, volume) in &self.plan.volumes {
             let size_mib = volume.file.bytes >> 20;
-            let id = self.stage(RestorePart::Volume { name: volume.name.clone(), node: volume.node, size_mib }).await?;
+            // A copy under another name must not be deleted with the project.
+            let owner = volume.record.owner.clone().filter(|_| volume.name == volume.record.name);
+            let id = self
+                .stage(RestorePart::Volume { name: volume.name.clone(), node: volume.node, size_mib, owner })
+                .await?;
             volume_ids.insert(*old_id, id);
         }
         for (image, _) in self.plan.images.values() {

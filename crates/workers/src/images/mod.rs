@@ -52,7 +52,11 @@ impl Images {
         let no_collection = self.collection.read().await;
         let _no_collection = (!planted(Plant::ImageCollectedDuringImport)).then_some(no_collection);
         let mut image = store.await?;
-        if self.context.core.metadata().cluster_version < image.since() {
+        let version = self.context.core.metadata().cluster_version;
+        if version < base::ClusterVersion::V5 {
+            image.config.volumes = None;
+        }
+        if version < image.since() {
             image.config.health = None;
         }
         let imported = self.context.now().wall;

@@ -25,7 +25,7 @@ fn revision(state: &Metadata, path: &str, stop_first: bool) -> Command {
     let options = Some(Box::new(VmOptions { policy, ..VmOptions::default() }));
     let vm = VmSpec { cpus: 1, memory_mib: 128, image: "minimal".into(), node: None, options };
     let spec = AppSpec {
-        routes: vec![Route { host: NAME.into(), path: String::new() }],
+        routes: vec![Route { host: NAME.into(), path: String::new(), redirect: None }],
         tls: Some(Tls::Acme),
         ready_path: Some(path.into()),
         ready_timeout_ms: 4_000,

@@ -84,7 +84,7 @@ fn repairable_file(outside: &Outside) -> Option<String> {
     })
 }
 
-async fn import(client: &Client, number: u64) {
+pub(super) async fn import(client: &Client, number: u64) {
     let length = if client.chance(10) { 2 * BLOCK_BYTES + 100 } else { 100 };
     let file = SparseFile::numbered(number, length);
     let image = ImageRef { digest: file.digest(), kind: Default::default(), bytes: length, config: Default::default() };
@@ -109,7 +109,7 @@ fn delete_vm(state: &Metadata) -> Option<Command> {
     Some(Command::DeleteVm { name: vm.name.clone() })
 }
 
-fn delete_name(state: &Metadata) -> Option<Command> {
+pub(super) fn delete_name(state: &Metadata) -> Option<Command> {
     let name = state.images.keys().next()?.clone();
     Some(Command::ChangeImages { change: ImageChange::Delete { name } })
 }

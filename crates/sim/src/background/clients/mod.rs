@@ -13,6 +13,7 @@ mod jobs;
 mod own_topics;
 mod queries;
 mod queue;
+mod sleep;
 mod topics;
 mod webhooks;
 mod writers;
@@ -36,6 +37,10 @@ pub fn start(cfg: &crate::SimConfig, outside: &Shared, tasks: &mut Tasks) {
     if cfg.apps {
         tasks.spawn(apps::deploy(client()).boxed());
         tasks.spawn(apps::connect(client()).boxed());
+        return;
+    }
+    if cfg.sleep {
+        tasks.spawn(sleep::run(client()).boxed());
         return;
     }
     if cfg.queries {

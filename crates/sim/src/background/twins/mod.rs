@@ -31,6 +31,7 @@ pub fn ports(process: &Arc<Port>, outside: &Shared) -> Ports {
         erlang: Arc::new(erlang::Distribution { node: process.me(), outside: outside.clone() }),
         authority: Arc::new(authority::Authority { outside: outside.clone(), process: process.clone() }),
         files: host.clone(),
+        clients: Arc::default(),
         gates: Arc::default(),
         gauges: Arc::new(gauges::Gauges(outside.clone())),
         guests: Arc::new(guests::Guests(outside.clone())),

@@ -42,7 +42,7 @@ pub fn check_available(command: Option<&Command>, before: &Metadata, after: &Met
         let vms = || before.app_replicas(old).map(|(_, vm)| vm);
         let drains_without_room = vms().any(|vm| before.is_displaced(vm))
             && vms().any(|vm| vm.phase == VmPhase::Pending && !vm.reason.is_empty());
-        let mut needed = old.count.saturating_sub(old.spec().stop_first.into());
+        let mut needed = old.wanted().saturating_sub(old.spec().stop_first.into());
         if drains_without_room {
             needed = needed.min(1);
         }

@@ -1,4 +1,4 @@
-//! No node removes a sound file of an image that a name or a VM refers to.
+//! No node removes a sound file of an image that a name, a VM or a revision refers to.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,9 @@ impl Images {
     pub fn committed(&mut self, state: &Metadata) {
         let named = state.images.values().map(|record| &record.image);
         let booted = state.vms.values().filter_map(|vm| vm.spec.options.as_ref()?.image.as_ref());
-        let in_use: BTreeSet<String> = named.chain(booted).map(|image| image.digest.clone()).collect();
+        let revisions = state.apps.values().flat_map(|app| app.revisions.values());
+        let folders = revisions.flat_map(|revision| revision.spec.vm.folders()).map(|folder| &folder.image);
+        let in_use: BTreeSet<String> = named.chain(booted).chain(folders).map(|image| image.digest.clone()).collect();
         self.released.extend(self.in_use.difference(&in_use).cloned());
         self.in_use = in_use;
     }
@@ -32,7 +34,7 @@ impl Images {
     /// If the image is in use.
     pub fn removed(&self, node: NodeId, digest: &str) -> Result<(), String> {
         if self.in_use.contains(digest) && !self.released.contains(digest) {
-            return Err(format!("node {node} removed {digest}, which a name or a VM refers to"));
+            return Err(format!("node {node} removed {digest}, which a name, a VM or a revision refers to"));
         }
         Ok(())
     }

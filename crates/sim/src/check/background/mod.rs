@@ -10,6 +10,7 @@ pub mod images;
 pub mod jobs;
 pub mod own_topics;
 pub mod queue;
+pub mod sleep;
 pub mod tables;
 pub mod webhooks;
 

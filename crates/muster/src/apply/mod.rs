@@ -1,5 +1,10 @@
 //! `muster apply`: shows a node's plan for a file, asks, and makes the calls that the plan lists.
 
+mod document;
+mod facts;
+mod files;
+mod local_images;
+
 use std::io::{IsTerminal, Write, stderr, stdin};
 use std::time::{Duration, Instant};
 
@@ -11,28 +16,17 @@ use operations::outputs::{Plan, PlannedChange, PlannedStep};
 use rpc::{OpError, Spec, human};
 use serde_json::{Value, json};
 
+use self::document::Document;
 use crate::activity::during;
 use crate::client::Client;
 use crate::requests::{REGISTRY, decode};
 use crate::{output, remote, terminal};
 
 const PLAN: &str = "manifest.plan";
+const OVERTAKEN: &str = "the cluster has changed since the difference was shown";
 /// A long file runs into rate limits.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
 const BUSY_MAX: Duration = Duration::from_secs(30);
-
-/// The input of `manifest.plan`.
-struct File {
-    input: Value,
-    /// For a Compose file: the line from which each line of the manifest comes.
-    origins: Vec<usize>,
-}
-
-impl File {
-    fn origin(&self, line: usize) -> usize {
-        line.checked_sub(1).and_then(|index| self.origins.get(index)).copied().unwrap_or(line)
-    }
-}
 
 struct Applier {
     client: Client,
@@ -42,17 +36,17 @@ struct Applier {
 /// `muster diff`.
 pub(crate) fn diff(args: &ArgMatches) -> anyhow::Result<()> {
     let applier = Applier { client: remote::client(args), format: remote::format(args) };
-    let answer = applier.plan(&applier.read(args)?)?;
-    terminal::print(output::text(applier.spec(PLAN)?, &answer, applier.format))
+    let document = Document::read(&applier, args)?;
+    let has_steps = matches!(args.try_get_one("steps"), Ok(Some(true)));
+    terminal::print(output::text(applier.spec(PLAN)?, &document.plan(&applier, has_steps)?, applier.format))
 }
 
 pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
     let format = remote::format(args);
     let applier = Applier { client: remote::client(args), format };
     let spec = applier.spec(PLAN)?;
-    let mut file = applier.read(args)?;
-    file.input["steps"] = true.into();
-    let answer = applier.plan(&file)?;
+    let mut document = Document::read(&applier, args)?;
+    let answer = document.plan(&applier, true)?;
     let mut plan: Plan = decode(spec, &answer)?;
     let shown = without_steps(answer);
     let text = output::text(spec, &shown, format);
@@ -73,14 +67,37 @@ pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
             terminal::complain(&render::output(spec, &shown, Format::Human));
         }
         confirm()?;
-        let answer = applier.plan(&file)?;
+        let answer = document.plan(&applier, true)?;
         plan = decode(spec, &answer)?;
         if without_steps(answer) != shown {
-            bail!(refused("the cluster has changed since the difference was shown", "run the command again"));
+            bail!(refused(OVERTAKEN, "run the command again"));
         }
+    }
+    if document.provide_images(&applier, args, &plan)? {
+        let next = decode(spec, &document.plan(&applier, true)?)?;
+        check_sequel(&plan, &next)?;
+        plan = next;
     }
     applier.carry_out(&plan.changes)?;
     Ok(wait(&plan)?)
+}
+
+/// The plan that is made with the images at hand may only add the volumes that those declare. Its new notes are shown.
+fn check_sequel(confirmed: &Plan, next: &Plan) -> Result<(), OpError> {
+    for change in &next.changes {
+        let earlier = confirmed.changes.iter().find(|it| {
+            subject(it) == subject(change) && it.action == change.action && it.data_loss == change.data_loss
+        });
+        if earlier.is_none() && (change.kind != "volume" || change.action != "create") {
+            return Err(
+                OpError::failed_precondition(format!("no app was changed: {OVERTAKEN}")).hint("run the command again")
+            );
+        }
+        if let Some(note) = change.note.as_ref().filter(|_| earlier.is_none_or(|it| it.note != change.note)) {
+            terminal::complain(&format!("note: {}: {}", subject(change), human::one_line(note)));
+        }
+    }
+    Ok(())
 }
 
 /// The plan as the node sent it, but without the steps, which have the values of variables and files.
@@ -144,44 +161,6 @@ impl Applier {
         }
     }
 
-    fn read(&self, args: &ArgMatches) -> Result<File, OpError> {
-        let mut input = Value::Object(frontends::cli::fields(self.spec(PLAN)?, args)?);
-        let path = args.get_one::<String>("file").map_or("-", String::as_str);
-        let has_image = |name: &str| self.call("image.inspect", &json!({ "name": name })).is_ok();
-        // A node of release 0.3.0 refuses the fields that it does not know.
-        let is_at_version_5 =
-            || self.call("cluster.version", &json!({})).map_or(true, |it| it["active"].as_u64() >= Some(5));
-        let variables =
-            std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-        let text = input["file"].as_str().unwrap_or_default();
-        let Some(translated) =
-            compose::translate(text, path.as_ref(), variables.collect(), &has_image, &is_at_version_5)?
-        else {
-            return Ok(File { input, origins: Vec::new() });
-        };
-        for note in &translated.notes {
-            terminal::complain(&format!("note: {}", human::one_line(note)));
-        }
-        input["file"] = translated.text.into();
-        Ok(File { input, origins: translated.origins })
-    }
-
-    /// Asks for the plan, and makes its line numbers those of the user's file.
-    fn plan(&self, file: &File) -> Result<Value, OpError> {
-        let renumbered = |message: &str| {
-            let (line, rest) = message.strip_prefix("line ")?.split_once(':')?;
-            Some(format!("line {}:{rest}", file.origin(line.parse().ok()?)))
-        };
-        let mut plan = self.call(PLAN, &file.input).map_err(|error| {
-            let lines: Vec<_> = error.message.lines().map(|line| renumbered(line).unwrap_or(line.to_owned())).collect();
-            OpError { message: lines.join("\n"), ..error }
-        })?;
-        for change in plan["changes"].as_array_mut().into_iter().flatten() {
-            change["line"] = json!(change["line"].as_u64().map(|line| file.origin(line as usize)));
-        }
-        Ok(plan)
-    }
-
     fn wait(&self, app: &str) -> Result<(), OpError> {
         let spec = self.spec("app.wait")?;
         for step in self.client.stream(spec, &json!({ "name": app }))? {
@@ -214,8 +193,15 @@ impl Applier {
             let make = || change.steps.iter().try_for_each(|step| self.take_step(step));
             during(&title, make).map_err(|error| {
                 let remedy = error.hint.map(|hint| format!("{hint}\n  ")).unwrap_or_default();
-                OpError::new(error.code, format!("line {}: {subject}: {}", change.line, error.message))
-                    .hint(format!("{remedy}{done} of {all} changes were made; apply the file again for the rest"))
+                OpError::new(
+                    error.code,
+                    format!(
+                        "{}: {subject}: {}",
+                        compose::Place { file: change.file.clone(), line: change.line },
+                        error.message
+                    ),
+                )
+                .hint(format!("{remedy}{done} of {all} changes were made; apply the file again for the rest"))
             })?;
             if self.format == Format::Human {
                 report(&format!("{title} is {}d", human::one_line(&change.action)));
