@@ -50,7 +50,7 @@ fn folders_travel_with_revisions_and_data_is_never_overwritten() {
 
         shell.says("sed -i /other:/d compose.yaml; muster diff", "--prune removes it")?;
         shell.says(
-            "muster backup create --store $PWD/../store; muster apply --prune --yes --wait",
+            "muster backup create --store ${PWD%/*}/store; muster apply --prune --yes --wait",
             "app shop-other is deleted",
         )?;
         shell.says("muster volume create shop-own; muster project list", "shop-other-image-state")?;
@@ -59,7 +59,7 @@ fn folders_travel_with_revisions_and_data_is_never_overwritten() {
             "no projects",
         )?;
         shell.run(
-            "muster backup restore latest --store $PWD/../store --app shop-web; muster app scale shop-web 1 --wait",
+            "muster backup restore latest --store ${PWD%/*}/store --app shop-web; muster app scale shop-web 1 --wait",
         )?;
         shows("v1")?;
         shell.says("muster project delete shop; muster project list", "shop-dir-data")
