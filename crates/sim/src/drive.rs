@@ -205,7 +205,8 @@ impl World {
         if self.cfg.rot && (what.contains("are lost") || what.contains("and the sound copy does not fit")) {
             self.fail(crate::rot::REPAIRED, format!("n{node}: {what}"));
         }
-        if damage && !self.nodes[node].disk.has_rotted {
+        let is_of_lost_file = self.nodes[node].lost_file.as_ref().is_some_and(|lost| what.contains(&lost.file.name()));
+        if damage && !is_of_lost_file && !self.nodes[node].disk.has_rotted {
             self.fail("sound disks show no damage", format!("n{node}: {what}"));
         }
     }
