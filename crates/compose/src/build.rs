@@ -86,21 +86,22 @@ fn build(project: &mut Project<'_>, field: &Field<'_>) -> Result<Build> {
 
 /// A mistake in these declarations is reported by the build that uses them.
 fn secret_files(project: &Project<'_>) -> Vec<std::path::PathBuf> {
-    let file_of = |item: Field<'_>| {
+    let files_of = |item: Field<'_>| {
         let declared =
             project.declared("secrets", &item.get("source").unwrap_or(item.clone()).text().ok()?, &item).ok()?;
         let Some(variable) = declared.text_at("environment").ok()? else {
-            return declared.get("file")?.local_path().ok();
+            return Some(vec![declared.get("file")?.local_path().ok()?]);
         };
-        let path = declared.resolve(".env");
-        declared
-            .variables()
-            .read_file(&path, true, &BTreeMap::new(), BTreeMap::new())
-            .map_or(true, |all| all.contains_key(&variable))
-            .then_some(path)
+        let read = |path| declared.variables().read_file(path, true, &BTreeMap::new(), BTreeMap::new());
+        let sources = declared
+            .sources
+            .env_files
+            .iter()
+            .filter(|path| read(path.as_path()).map_or(true, |all| all.contains_key(&variable)));
+        Some(sources.cloned().collect())
     };
     let services = project.root.named_at("services").unwrap_or_default();
-    services.iter().flat_map(|(_, service)| service.items_at("build.secrets")).filter_map(file_of).collect()
+    services.iter().flat_map(|(_, service)| service.items_at("build.secrets")).filter_map(files_of).flatten().collect()
 }
 
 fn secret(project: &mut Project<'_>, field: &Field<'_>) -> Result<(String, BuildSecret)> {

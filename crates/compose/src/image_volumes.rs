@@ -1,6 +1,6 @@
 //! The paths that an image declares as `VOLUME`, and for which the file names no mount.
 //!
-//! Only a new app gets volumes for them. A volume ties an app to one node and one replica, which an update must not do unasked.
+//! Only a new app, or one that has such a volume, gets more. A volume ties an app to one node and one replica, which an update must not do unasked.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -29,11 +29,9 @@ pub(crate) fn add(project: &mut Project<'_>, service: &Field<'_>, app: &mut Entr
     let given: Vec<_> = given.iter().filter_map(mounts::target).collect();
     // A volume stays even if a newer image no longer declares it.
     for path in declared.into_iter().flatten().chain(own.clone()).collect::<BTreeSet<_>>() {
+        let has_data = project.cluster.has_volume(&automatic_name(app, &path)) || own.contains(&path);
         let covers = |mount: &&str| {
-            mount
-                .split(':')
-                .nth(1)
-                .is_some_and(|it| it == path || (Path::new(&path).starts_with(it) && !own.contains(&path)))
+            mount.split(':').nth(1).is_some_and(|it| it == path || (Path::new(&path).starts_with(it) && !has_data))
         };
         let is_covered = app.texts("volume").iter().any(covers);
         if is_covered || given.contains(&path) {

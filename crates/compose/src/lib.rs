@@ -138,6 +138,7 @@ fn read_files(request: &Request, sources: &mut Sources) -> Result<Vec<yaml::Node
             .read_file(&directory.join(".env"), false, &BTreeMap::new(), BTreeMap::new())
             .map_err(|error| OpError::invalid_argument(format!(".env: {error}")))?;
         variables.add_defaults(defaults);
+        sources.env_files.push(directory.join(".env"));
     }
     sources.variables.push(variables);
     let add = |(path, text): &(PathBuf, String)| {

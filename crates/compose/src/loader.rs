@@ -80,6 +80,7 @@ impl<'a> Loader<'a> {
         }
         let mut variables = Field::root(item, self.sources).variables().inherited();
         let mut defaults = BTreeMap::new();
+        self.sources.env_files.extend_from_slice(&env_files);
         for path in env_files {
             defaults = variables
                 .read_file(&path, false, &BTreeMap::new(), defaults)

@@ -44,6 +44,8 @@ pub(crate) struct Sources {
     files: Vec<Source>,
     /// Those of the project, and then those of each `include`.
     pub variables: Vec<Variables>,
+    /// The files from which those come.
+    pub env_files: Vec<PathBuf>,
     /// The values of all files, with their aliases expanded.
     pub values: usize,
 }

@@ -218,7 +218,8 @@ impl<'a> Planner<'a> {
         let all = self.current.iter().chain(&self.outdated);
         let new: Vec<_> = all.filter(|it| it.replica.revision == revision).copied().collect();
         // A revision is not to blame if the load asks for more replicas than the nodes have room for.
-        let needed = if new.iter().any(ObservedReplica::fits_nowhere) { app.count as usize } else { self.count() };
+        let is_all_that_fits = self.outdated.is_empty() && new.iter().any(ObservedReplica::fits_nowhere);
+        let needed = if is_all_that_fits { app.count as usize } else { self.count() };
         if new.iter().filter(|it| it.is_available()).count() >= needed {
             return self.has_held(Condition::AllReady { revision }, STABLE_AFTER).then_some(Step::Complete);
         }

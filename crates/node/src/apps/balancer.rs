@@ -85,8 +85,12 @@ impl Balancer {
         // A guest's packets to itself would come back as those of the same connection.
         let direct_to = |replica: StartId| direct.filter(|_| replica.vm != guest.vm);
         let port = |_: &AppSpec| Some(request.to.port());
-        let (upstream, replica) =
+        let (mut upstream, replica) =
             self.search(&app.name, port, |endpoint| dial(endpoint.guest, direct_to(endpoint.guest))).await?;
+        // The guest's shim does end an idle UDP flow.
+        if request.protocol == Protocol::Udp {
+            upstream.places.extend(self.count_client(&app.name));
+        }
         Ok((upstream, direct_to(replica).map(|_| replica)))
     }
 
