@@ -36,7 +36,7 @@ pub(crate) struct Job {
     pub name: String,
     /// Its `source` in the cluster.
     pub source: String,
-    /// Whose cache it uses.
+    /// The build uses the cache of this project.
     pub project: String,
     pub input: Input,
 }

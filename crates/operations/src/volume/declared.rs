@@ -92,7 +92,7 @@ fn create(planner: &mut Planner<'_>, change: &mut Change, entry: Entry, node: Op
     let size_mib = super::size_mib(&entry.size.unwrap_or_else(super::create::size))?;
     let node = node.or_else(|| node_of_its_vm(planner, &entry.name)).or(planner.volume_node);
     let node = node.ok_or_else(|| OpError::field("node", "cannot be chosen: no active node answers"))?;
-    // Whoever may only update some apps of a project can still give them volumes.
+    // A caller without a role for the whole project still gets the volume, but it then belongs to no project.
     let owner = entry.project.and_then(|project| super::create::owner(planner.call, project, false).ok());
     let project = owner.as_ref().map(|owner| owner.project.clone());
     rehearse(planner, &entry.name, VolumeChange::Create { node, size_mib, owner })?;
