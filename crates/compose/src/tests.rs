@@ -255,6 +255,29 @@ fn an_images_volume_is_kept_or_the_plan_says_why_not() {
 }
 
 #[test]
+fn an_images_volume_with_data_stays_below_a_new_mount() {
+    let file = "services: {a: {image: db, volumes: ['./d:/srv']}}";
+    let plan =
+        translate_for(&Having(&["db", "my-shop-a", "my-shop-a-image-srv-db:/srv/db"]), Request::default(), file, &[]);
+    assert_in_order(&plan, &["my-shop-dir-d:/srv", "my-shop-a-image-srv-db:/srv/db"]);
+}
+
+#[test]
+fn an_included_env_file_with_a_secret_is_in_no_context() {
+    let folder = tempfile::tempdir().unwrap();
+    let included = "services: {a: {build: {context: ., secrets: [key]}}}\nsecrets: {key: {environment: KEY}}";
+    write_files(
+        folder.path(),
+        &[("a.yaml", included), ("Dockerfile", "FROM x"), ("keys.env", "KEY=sesame"), (".env", "A=1")],
+    );
+    let text = "name: shop\ninclude: [{path: a.yaml, env_file: keys.env}]".to_owned();
+    let request = Request { files: vec![(folder.path().join("compose.yaml"), text)], ..Request::default() };
+    let image = super::translate(&request, &Having(&[])).unwrap().images.into_values().next().unwrap();
+    let crate::ImageOrigin::Build(build) = image.origin else { panic!("it is no build") };
+    assert_eq!(build.secret_files, [folder.path().join("keys.env")]);
+}
+
+#[test]
 fn pruning_spares_a_service_whose_profile_is_not_chosen() {
     let file = "services: {a: {image: x}, debug: {image: x, profiles: [debug]}}";
     let plan = |prunes| {

@@ -3,8 +3,9 @@
 use auth::Role;
 use base::{ClusterId, Millis, Mono, NodeId, VersionRange, VmEpoch, VmId, Wall};
 use compute::app::rollout::{ObservedReplica, Step, Timers, plan};
-use compute::app::{AppSpec, Tls};
-use compute::{VmReport, VmReportEvent, VmSpec, VolumeMount};
+use compute::app::scaling::{Scaled, Scaling};
+use compute::app::{AppSpec, Replica, Tls};
+use compute::{VmPhase, VmRecord, VmReport, VmReportEvent, VmSpec, VolumeMount};
 use metadata::acme::{Acme, AcmeChange, Certificate};
 use metadata::{AppChange, Command, CommandEnvelope, CommandResult, Metadata};
 use wire::Member;
@@ -109,6 +110,29 @@ fn a_replica_that_cannot_end_fails_the_rollout() {
     world.deploy(1, 1);
     assert_eq!(world.steps(), [Step::Retire(OLD)]);
     assert!(matches!(&world.steps()[0], Step::Fail(failure) if failure.reason.contains("its node is down")));
+}
+
+#[test]
+fn a_rollout_without_room_completes_only_once_the_old_replicas_are_gone() {
+    let world = World::new();
+    let mut app = world.state.apps["db"].clone();
+    let (replica, vm) = world.state.app_replicas(&world.state.apps["db"]).next().unwrap();
+    let revision = app.revisions.values_mut().next().unwrap();
+    revision.spec.scaling = Some(Box::new(Scaling { replicas_max: Some(3), ..Scaling::default() }));
+    app.scaled = Some(Scaled { count: 3, reason: String::new() });
+    app.stable = Some(0);
+    let ready = ObservedReplica { replica, vm, reachable: true, displaced: false };
+    let mut unplaced = VmRecord { phase: VmPhase::Pending, reason: "no memory".into(), ..vm.clone() };
+    unplaced.incarnation.0 = 0;
+    let old = Replica { revision: 0, ..replica.clone() };
+    let replicas = [ready, ObservedReplica { vm: &unplaced, ..ready }, ObservedReplica { replica: &old, ..ready }];
+    let completes = |replicas| {
+        let mut timers = Timers::default();
+        [0, 5_000]
+            .iter()
+            .any(|ms| plan(&app, replicas, || None, &mut timers, Mono(0).plus(Millis(*ms))) == [Step::Complete])
+    };
+    assert!(completes(&replicas[..2]) && !completes(&replicas));
 }
 
 #[test]

@@ -240,6 +240,36 @@ fn upgrade_and_go_back(release: Release) {
     });
 }
 
+#[test]
+#[ignore = "part of make test-long, needs ../shared/released"]
+fn a_project_of_0_3_gets_folders_and_sleep_once_the_upgrade_is_complete() {
+    Folder::scenario("old-project", |folder| {
+        let mut cluster = Cluster::prepare(folder, 1)?;
+        cluster.nodes[0].program = Some(RELEASE_0_3.unpack(folder)?);
+        cluster.form()?;
+        let shell = testkit::Shell::new(folder, &cluster.nodes[0]).with(
+            r#"mount() { echo "{name: shop, volumes: {data: }, services: {a: {image: box, init: true, stop_grace_period: 1s,
+                command: [sh, -c, 'echo start >>/data/starts; cat /data/starts /conf/* | xargs; exec sleep 9999'],
+                volumes: ['data:/data', $1]}}}" >compose.yaml; }"#,
+        );
+        let _ = testkit::guest_image::busybox(folder);
+        shell.run("mkdir conf; echo configured >conf/a; mount; muster image import box:latest busybox-root; muster apply --yes --wait; muster cluster hold")?;
+        cluster.nodes[0].stop()?;
+        cluster.nodes[0].program = None;
+        cluster.nodes[0].start(&Start::Up)?;
+        cluster.wait_ready(PATIENCE)?;
+        shell.fails("muster app deploy shop-a --sleep-after 1s", "version 5")?;
+        shell.says("mount ./conf:/conf:ro; ! muster apply --yes", "version 5")?;
+        shell.run("muster cluster release")?;
+        wait_version(&cluster, (NEWEST, Value::Null))?;
+        shell.says("mount; muster apply", "nothing to change")?;
+        shell.run("mount ./conf:/conf:ro; muster apply --yes --wait")?;
+        shell.soon_says("muster app logs shop-a", "start start configured")?;
+        shell.run("muster app deploy shop-a --sleep-after 1s --wait")?;
+        shell.soon_says("muster app list", "sleeping")
+    });
+}
+
 /// Release 0.1.0 lets clients create topics with the names of Kafka's internal ones. They stay ordinary topics.
 #[test]
 #[ignore = "needs ../shared/released"]

@@ -19,6 +19,12 @@ CMD ["cat", "/result"]
 FROM second
 RUN echo the compiler objects; exit 3
 "#;
+/// It has the images of the other registry, for the user `me` with the password `secret`.
+const PRIVATE_REGISTRY: &str = r#"
+    echo 'me:$2a$04$abcdefghijklmnopqrstuu2r9OfJnfCsdneAXAGHnS4UpFFP8WIrW' >htpasswd
+    printf '[registry."192.0.2.1:5001"]\nhttp = true\n' >>mirror.toml
+    sed 's/5000"}/5001"}, auth: {htpasswd: {realm: test, path: htpasswd}}/' registry.yaml >private.yaml
+    exec docker-registry serve private.yaml"#;
 const NOTHING_IS_LEFT: &str = "muster vm list | grep 'no VMs'; ! muster image inspect bad";
 
 #[test]
@@ -42,6 +48,14 @@ fn builds_use_their_own_cache_and_keep_secrets() -> Result<()> {
         ensure!(show("five")? == first.replace("\n1", "\n2") && show("five:old")? == first, "the cache was not used");
         shell.run("muster image build other copy")?;
         ensure!(show("other")? != first, "another project has used the cache");
+
+        let _private = shell.start("private", PRIVATE_REGISTRY)?;
+        shell.soon_says(
+            "skopeo login --authfile config.json --tls-verify=false -u me -p secret 192.0.2.1:5001",
+            "Succeeded",
+        )?;
+        let private = "echo FROM 192.0.2.1:5001/library/busybox >copy/Dockerfile; muster image build other copy";
+        shell.says(private, "image other is built")?;
 
         std::fs::write(folder.path().join("stages/Dockerfile"), STAGES)?;
         shell.run(r"cd stages; printf '*\n!*/*.txt\n' >.dockerignore; touch a.txt recipes/cake.txt recipes/b.md; echo open-sesame >recipes/key.txt")?;
@@ -96,6 +110,20 @@ fn a_build_that_goes_wrong_leaves_nothing() -> Result<()> {
         shell.soon_says(NOTHING_IS_LEFT, "no VMs")?;
         shell.says("build true", "image bad is built")
     })
+}
+
+#[test]
+#[ignore = "part of make test-vms"]
+fn a_million_files_are_refused_before_a_vm_starts() {
+    testkit::Folder::scenario("million", |folder| {
+        let cluster = Cluster::start(folder, 1)?;
+        let shell = Shell::new(folder, &cluster.nodes[0]);
+        shell.run("mkdir bad; cd bad; echo FROM busybox >Dockerfile; touch $(seq 0 99)")?;
+        let file = |number: u32| folder.path().join(format!("bad/{number}"));
+        (100..1_000_000).try_for_each(|number| std::fs::hard_link(file(number % 100), file(number)))?;
+        shell.fails("(ulimit -t 20; muster image build bad bad)", "more than 200,000 files")?;
+        shell.run(NOTHING_IS_LEFT).map(drop)
+    });
 }
 
 /// It follows docs/guides/compose.md.

@@ -103,3 +103,21 @@ fn connections_wake_an_app_and_load_scales_it() {
         shell.says("muster app wait slow", "2 of 2")
     });
 }
+
+#[test]
+#[ignore = "part of make test-vms"]
+fn the_udp_flow_of_a_vm_keeps_an_app_awake() {
+    Folder::scenario("udp-awake", |folder| {
+        let cluster = Cluster::start(folder, 1)?;
+        let shell = Shell::new(folder, &cluster.nodes[0]);
+        let _ = guest_image::busybox(folder);
+        shell.run(
+            "cp -L --parents /usr/bin/socat $(ldd /usr/bin/socat | grep -o '/[^ ]*') busybox-root; muster image import box busybox-root
+             muster app deploy echo --image box --sleep-after 1s --wait -- socat UDP-RECVFROM:7,fork 'SYSTEM:read line; hostname'",
+        )?;
+        until_asleep(&shell)?;
+        let answers = "while echo; do sleep 1; done | until socat - UDP:echo:7 2>/dev/null; do :; done >/answers &
+                       until [ $(wc -l </answers) -ge 15 ]; do sleep 1; done; echo replicas=$(uniq /answers | wc -l)";
+        shell.says(&format!("muster run -n box -- sh -c '{answers}'"), "replicas=1\n")
+    });
+}

@@ -293,3 +293,31 @@ fn added_partitions_are_read_from_their_start() {
         })
     });
 }
+
+/// The app's program does nothing, and a stock client beside it reads in its place.
+#[test]
+#[ignore = "part of make test-long"]
+fn a_record_for_its_share_group_wakes_an_app() {
+    Folder::scenario("share-sleep", |folder| {
+        let cluster = testkit::Cluster::start(folder, 1)?;
+        let shell = Shell::new(folder, &cluster.nodes[0]);
+        let brokers = Brokers::Muster(cluster);
+        shell.run(
+            "muster topic create tasks; muster group configure pool --config share.auto.offset.reset=earliest
+             muster app deploy worker --sleep-after 1s --consumer-group pool --consumer-topic tasks --wait -- sleep 9999",
+        )?;
+        let mut clients = Clients::new(Library::ConfluentKafka, &brokers, folder);
+        for number in 0..2 {
+            produce(&brokers.kcat(), "0", &accepts([number]))?;
+            shell.soon_says("muster vm list", "Running")?;
+            let mut member = [clients.start("work", "tasks", "pool", "")?];
+            wait_for("the record is accepted", &mut member, |member| {
+                ensure!(member[0].lines() == [format!("accept-{number} 1 confirmed")], "{:?}", member[0].lines());
+                Ok(())
+            })?;
+            member[0].stop()?;
+            shell.soon_says("muster vm list", "no VMs")?;
+        }
+        shell.says("muster events", "a record in topic tasks woke it")
+    });
+}
