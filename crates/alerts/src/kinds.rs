@@ -31,6 +31,7 @@ pub(crate) const CHECKS: &[fn(&Facts<'_>) -> Vec<Alert>] = &[
     workloads::certificates_of_apps,
     workloads::own_certificates_of_apps,
     workloads::lost_volumes,
+    crate::volumes::volume_problems,
     workloads::beam_problems,
     workloads::damaged_records,
     workloads::failing_webhooks,

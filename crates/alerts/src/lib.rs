@@ -13,6 +13,7 @@ mod kinds;
 pub mod limits;
 #[cfg(test)]
 mod tests;
+mod volumes;
 mod watch;
 mod workloads;
 
@@ -20,4 +21,5 @@ pub use self::certificates::{authority_remedy, expiry};
 pub use self::facts::Facts;
 pub use self::jobs::job_problem;
 pub use self::kinds::DISK_REMEDY;
+pub use self::volumes::{ReplicaState, Sighting, VolumeProblem};
 pub use self::watch::AlertWatch;

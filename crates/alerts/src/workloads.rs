@@ -117,7 +117,7 @@ pub(crate) fn own_certificates_of_apps(facts: &Facts<'_>) -> Vec<Alert> {
 pub(crate) fn lost_volumes(facts: &Facts<'_>) -> Vec<Alert> {
     let one = |volume: &compute::VolumeRecord| {
         let name = &volume.name;
-        let summary = format!("volume {name} is lost: its node was removed from the cluster");
+        let summary = format!("volume {name} is lost: {}", volume.cause_of_loss());
         let remedy =
             format!("run `muster volume delete {name}`, and restore it from a backup or from that node's disk");
         alert("volume_lost", name, Critical, &summary, &remedy)

@@ -78,6 +78,25 @@ numeric_id!(
 impl GroupId {
     /// The group that holds the cluster's own state.
     pub const META: GroupId = GroupId(0);
+    /// Messages and stored replicas are routed to their engine by the id alone. With this bit, it is still exact in JSON.
+    const VOLUME: u64 = 1 << 52;
+
+    #[must_use]
+    pub fn of_volume(serial: u64) -> GroupId {
+        GroupId(serial | GroupId::VOLUME)
+    }
+
+    /// Whether it holds the blocks of a volume or of a volume's snapshot.
+    #[must_use]
+    pub fn is_volume(self) -> bool {
+        self.0 & GroupId::VOLUME != 0
+    }
+
+    /// Groups of all kinds are numbered in the order of their creation.
+    #[must_use]
+    pub fn serial(self) -> u64 {
+        self.0 & !GroupId::VOLUME
+    }
 }
 
 macro_rules! bytes_id {

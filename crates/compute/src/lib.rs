@@ -25,7 +25,7 @@ pub use base::StartId;
 pub use console::*;
 pub use lease::*;
 pub use options::*;
-pub use placement::{Demand, Host, NO_HYPERVISOR, Placement, overhead_mib, place};
+pub use placement::{Demand, Host, NO_HYPERVISOR, Placement, VolumeDemand, overhead_mib, place};
 pub use reconciler::{Reconciler, Step};
 pub use vm::*;
 pub use volume::*;

@@ -100,7 +100,7 @@ pub fn delete(vm: &mut VmRecord, now: Wall) -> Outcome {
 /// lease is waited out, because the operator may be wrong.
 #[must_use]
 pub fn may_evict(vm: &VmRecord, dead: bool) -> bool {
-    if dead { !vm.is_fenced() || planted(Plant::RemovalSkipsVmLease) } else { vm.spec.tie().is_none() }
+    if dead { !vm.is_fenced() || planted(Plant::RemovalSkipsVmLease) } else { vm.tie().is_none() }
 }
 
 /// Removes the VM from its node, and stops it first unless the node is `dead`. Its next assignment has the next epoch.

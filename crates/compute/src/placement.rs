@@ -29,13 +29,23 @@ pub fn overhead_mib(memory_mib: u64, emulates: bool) -> u64 {
 pub struct Demand<'a> {
     pub spec: &'a VmSpec,
     pub root_on: Option<NodeId>,
-    pub volumes_on: Option<NodeId>,
+    pub volumes: VolumeDemand,
     /// Chosen only if no other node will do.
     pub avoid: Option<NodeId>,
     /// Nodes on which its start has just failed. They come last of all.
     pub failed_on: Vec<NodeId>,
     /// For a VM that moves: the nodes with its image. On any other it stays down until the image is copied.
     pub image_on: Vec<NodeId>,
+}
+
+/// The part of a [`Demand`] that follows from the VM's volumes.
+#[derive(Clone, Debug, Default)]
+pub struct VolumeDemand {
+    /// Why no node will do now.
+    pub obstacle: Option<String>,
+    pub local_on: Option<NodeId>,
+    /// A node for each replica. On any other, every read crosses the network.
+    pub replicas_on: Vec<NodeId>,
 }
 
 /// A node as the planner sees it.
@@ -85,6 +95,7 @@ struct Rank {
     avoided: bool,
     siblings_in_zone: usize,
     siblings_on_node: usize,
+    volume_replicas: Reverse<usize>,
     lacks_image: bool,
     free_mib: Reverse<u64>,
     used_cpus: u32,
@@ -92,7 +103,7 @@ struct Rank {
 }
 
 /// Among the nodes that can run the VM, chooses the one with the fewest of its spread group (in the zone, then on the node),
-/// then with the image of a VM that moves, the most free memory, the fewest assigned CPUs, the lowest id.
+/// then with replicas of its volumes, the image of a VM that moves, the most free memory, the fewest assigned CPUs, the lowest id.
 /// Virtual CPUs are overcommitted, memory is not.
 #[must_use]
 pub fn place(demand: &Demand<'_>, hosts: &[Host]) -> Placement {
@@ -100,6 +111,9 @@ pub fn place(demand: &Demand<'_>, hosts: &[Host]) -> Placement {
         let known = hosts.iter().find_map(|host| Some(format!("{}: {}", host.name, host.without_kvm.as_ref()?)));
         let reason = known.unwrap_or_else(|| "install qemu-system-x86 and busybox-static".to_owned());
         return Placement::Nowhere { reason: format!("{NO_HYPERVISOR}: {reason}") };
+    }
+    if let Some(reason) = demand.volumes.obstacle.clone() {
+        return Placement::Nowhere { reason };
     }
     let mut refusals = Vec::new();
     let mut candidates = Vec::new();
@@ -122,6 +136,7 @@ pub fn place(demand: &Demand<'_>, hosts: &[Host]) -> Placement {
         avoided: demand.avoid == Some(host.node),
         siblings_in_zone: host.zone.as_deref().map_or(host.siblings(spec), |zone| zones[zone]),
         siblings_on_node: host.siblings(spec),
+        volume_replicas: Reverse(demand.volumes.replicas_on.iter().filter(|node| **node == host.node).count()),
         lacks_image: !demand.image_on.contains(&host.node),
         free_mib: Reverse(host.free_mib(spec)),
         used_cpus: host.used_cpus,
@@ -209,7 +224,7 @@ impl Host {
         let spec = demand.spec;
         for (only, reason) in [
             (spec.node, "the VM is restricted to another node"),
-            (demand.volumes_on, "the VM's volumes are on another node"),
+            (demand.volumes.local_on, "the VM's volumes are on another node"),
             (demand.root_on, "the VM's root disk is on another node"),
         ] {
             if only.is_some_and(|only| only != self.node) {
@@ -275,7 +290,14 @@ mod tests {
 
     fn chosen(spec: &VmSpec, hosts: &[Host]) -> Result<u64, String> {
         match place(
-            &Demand { spec, root_on: None, volumes_on: None, avoid: None, failed_on: Vec::new(), image_on: Vec::new() },
+            &Demand {
+                spec,
+                root_on: None,
+                volumes: VolumeDemand::default(),
+                avoid: None,
+                failed_on: Vec::new(),
+                image_on: Vec::new(),
+            },
             hosts,
         ) {
             Placement::On { node, .. } => Ok(node.0),

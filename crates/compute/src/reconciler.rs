@@ -239,6 +239,7 @@ fn start(vm: &VmRecord, lease: VmLease) -> VmStart {
         incarnation: vm.incarnation,
         spec: vm.start_spec(),
         is_resumed: vm.suspended().is_some(),
+        volumes: vm.volume_grants().to_vec(),
         lease,
     }
 }

@@ -34,8 +34,12 @@ impl VmRecord {
     /// Whether it loses nothing on another node. A kept root is empty as long as every start has failed.
     fn can_start_elsewhere(&self) -> bool {
         let never_ran = self.incarnation.0 == self.failed_starts().len() as u64 + 1;
-        let has_no_volume = self.spec.options.as_ref().is_some_and(|options| options.disks.volumes.is_empty());
-        has_no_volume && self.spec.node.is_none() && (never_ran || !self.spec.keeps_root())
+        let has_no_local_volume = self
+            .spec
+            .options
+            .as_ref()
+            .is_some_and(|options| options.disks.volumes.iter().all(|it| self.is_replicated(it)));
+        has_no_local_volume && self.spec.node.is_none() && (never_ran || !self.spec.keeps_root())
     }
 }
 

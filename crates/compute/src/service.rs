@@ -57,6 +57,9 @@ pub struct Service {
     /// This start began at cluster version 5 or later, so its network takes new egress rules while it runs.
     #[n(12)]
     pub takes_egress_changes: Option<bool>,
+    /// The replicated volumes of its guest or, while it has none, of its settings. Never empty. Since cluster version 5.
+    #[n(13)]
+    pub volume_grants: Option<Vec<crate::VolumeGrant>>,
 }
 
 /// The end of a start.
@@ -72,9 +75,9 @@ pub struct Exit {
 impl VmSpec {
     /// What it would lose on another node. It stays even while its node is drained.
     #[must_use]
-    pub fn tie(&self) -> Option<&'static str> {
+    pub fn tie(&self, is_replicated: impl Fn(&crate::VolumeMount) -> bool) -> Option<&'static str> {
         let options = self.options.as_ref()?;
-        if !options.disks.volumes.is_empty() {
+        if !options.disks.volumes.iter().all(is_replicated) {
             Some("it has a volume")
         } else if options.disks.keep_root {
             Some("it keeps its root disk")
@@ -85,12 +88,18 @@ impl VmSpec {
 
     /// Why it is not started elsewhere when its node is lost, in a cluster of so many nodes.
     #[must_use]
-    pub fn no_failover(&self, nodes: usize) -> Option<&'static str> {
+    pub fn no_failover(
+        &self,
+        nodes: usize,
+        is_replicated: impl Fn(&crate::VolumeMount) -> bool,
+    ) -> Option<&'static str> {
         match &self.options {
             None => Some("it was created before cluster version 3"),
             Some(options) if !options.policy.failover => Some("it is turned off"),
             Some(_) if self.node.is_some() => Some("it is pinned to its node"),
-            Some(_) => self.tie().or((nodes < LEASE_NODES_MIN).then_some("the cluster has fewer than three nodes")),
+            Some(_) => self
+                .tie(is_replicated)
+                .or((nodes < LEASE_NODES_MIN).then_some("the cluster has fewer than three nodes")),
         }
     }
 
@@ -127,6 +136,27 @@ impl VmSpec {
 }
 
 impl VmRecord {
+    #[must_use]
+    pub fn volume_grants(&self) -> &[crate::VolumeGrant] {
+        self.service.as_ref().and_then(|service| service.volume_grants.as_deref()).unwrap_or_default()
+    }
+
+    pub(crate) fn is_replicated(&self, mount: &crate::VolumeMount) -> bool {
+        self.volume_grants().iter().any(|grant| grant.volume == mount.id)
+    }
+
+    /// See [`VmSpec::tie`].
+    #[must_use]
+    pub fn tie(&self) -> Option<&'static str> {
+        self.spec.tie(|mount| self.is_replicated(mount))
+    }
+
+    /// See [`VmSpec::no_failover`].
+    #[must_use]
+    pub fn no_failover(&self, nodes: usize) -> Option<&'static str> {
+        self.spec.no_failover(nodes, |mount| self.is_replicated(mount))
+    }
+
     /// Whether its guest has to start again to get these settings, even if it stays on its node.
     #[must_use]
     pub fn needs_restart_for(&self, spec: &VmSpec) -> bool {
@@ -195,7 +225,7 @@ impl VmRecord {
 /// Completes any change of a VM that was at the start `before`, in a cluster of so many nodes.
 pub fn settle(vm: &mut VmRecord, before: StartId, nodes: usize) {
     let begins = vm.start_id() != before;
-    let fails_over = vm.spec.no_failover(nodes).is_none();
+    let fails_over = vm.no_failover(nodes).is_none();
     let Some(service) = &mut vm.service else { return };
     if begins {
         service.roles_at_start = vm.spec.roles().map(<[_]>::to_vec);

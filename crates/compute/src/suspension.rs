@@ -26,7 +26,7 @@ impl VmRecord {
             (self.phase != VmPhase::Running, "it is not running"),
             (self.spec.manager().is_some() || options.program.attached, "it belongs to an app, a job or `muster run`"),
             (self.spec.secrets().next().is_some(), "its memory holds secrets, which are never written to a disk"),
-            (self.spec.tie().is_some(), "it has a volume or a kept root disk, which could change meanwhile"),
+            (self.spec.tie(|_| false).is_some(), "it has a volume or a kept root disk, which could change meanwhile"),
             (options.disks.folders.is_some(), "it has folders; put their files into its image"),
             (options.image.as_ref().is_some_and(|image| image.kind == ImageKind::System), "it is a whole system"),
         ];

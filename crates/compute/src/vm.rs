@@ -168,6 +168,7 @@ pub struct VmStart {
     pub lease: VmLease,
     /// It continues from its suspension.
     pub is_resumed: bool,
+    pub volumes: Vec<crate::VolumeGrant>,
 }
 
 /// How long a guest may run on its node.

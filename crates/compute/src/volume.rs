@@ -1,6 +1,6 @@
-//! A volume in the cluster's state. Its files are on one node, which carries out one task at a time.
+//! A volume in the cluster's state. It is local to one node or replicated, and has one task at a time.
 
-use base::{ErrorCode, NodeId, VmId, Wall};
+use base::{ErrorCode, GroupId, NodeId, VmId, Wall};
 use minicbor::{Decode, Encode};
 
 /// Volumes in a cluster.
@@ -9,6 +9,8 @@ pub const VOLUMES_MAX: usize = 4_096;
 pub const VM_VOLUMES_MAX: usize = 8;
 /// Snapshots of one volume.
 pub const VOLUME_SNAPSHOTS_MAX: usize = 64;
+/// Replicas of one volume.
+pub const VOLUME_REPLICAS_MAX: u8 = 5;
 /// The sizes that a volume can have. ext4 on the host takes no file of 16 TiB.
 pub const VOLUME_MIB: std::ops::RangeInclusive<u64> = 16..=15 << 20;
 
@@ -19,6 +21,7 @@ pub struct VolumeRecord {
     pub id: u64,
     #[n(1)]
     pub name: String,
+    /// The node with its files. For a replicated volume, the one that is to lead it and to carry out its tasks.
     #[n(2)]
     pub node: NodeId,
     #[n(3)]
@@ -43,6 +46,59 @@ pub struct VolumeRecord {
     /// Since cluster version 5.
     #[n(10)]
     pub owner: Option<VolumeOwner>,
+    /// `None` for a local volume. Since cluster version 5.
+    #[n(11)]
+    pub replication: Option<Replication>,
+    /// Since cluster version 5.
+    #[n(12)]
+    pub draft: Option<VolumeDraft>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Replication {
+    #[n(0)]
+    pub replicas: u8,
+    /// `None` until it is created.
+    #[n(1)]
+    pub group: Option<GroupId>,
+}
+
+/// One attempt of a task that copies. Each gets new groups, so an earlier attempt that still runs cannot harm it.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct VolumeDraft {
+    #[n(0)]
+    pub id: u64,
+    /// For a conversion, those of the snapshots follow that of the volume. There are none if the copies are files.
+    #[n(1)]
+    pub groups: Vec<GroupId>,
+}
+
+/// A step of a task that involves replicas or a second node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub enum VolumeStep {
+    /// This node takes the task over.
+    #[n(0)]
+    Assign(#[n(0)] NodeId),
+    /// This node begins an attempt.
+    #[n(1)]
+    Draft(#[n(0)] NodeId),
+    /// The attempt with this id has succeeded.
+    #[n(2)]
+    Adopt(#[n(0)] u64),
+}
+
+/// The right of one start of a VM to use a replicated volume.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct VolumeGrant {
+    #[n(0)]
+    pub volume: u64,
+    #[n(1)]
+    pub group: GroupId,
+    /// The index in `__meta` at which the start began.
+    #[n(2)]
+    pub revision: u64,
+    #[n(3)]
+    pub writes: bool,
 }
 
 /// The project for which a volume was created. Its name cannot tell, because a user's own volume may look alike.
@@ -64,6 +120,61 @@ pub struct UncleanShutdown {
 }
 
 impl VolumeRecord {
+    #[must_use]
+    pub fn replicas(&self) -> u8 {
+        self.replication.map_or(1, |it| it.replicas)
+    }
+
+    /// The replicas that it has once its task has succeeded.
+    #[must_use]
+    pub fn next_replicas(&self) -> u8 {
+        if let Some(VolumeChange::Convert { replicas, .. }) = self.change() { *replicas } else { self.replicas() }
+    }
+
+    /// The node to which a local volume is tied.
+    #[must_use]
+    pub fn local_node(&self) -> Option<NodeId> {
+        self.replication.is_none().then_some(self.node)
+    }
+
+    #[must_use]
+    pub fn group(&self) -> Option<GroupId> {
+        self.replication?.group
+    }
+
+    /// Its own group, and those of its snapshots and its draft.
+    pub fn groups(&self) -> impl Iterator<Item = GroupId> {
+        let drafted = self.draft.iter().flat_map(|draft| &draft.groups).copied();
+        self.group().into_iter().chain(self.snapshots.iter().filter_map(|it| it.group)).chain(drafted)
+    }
+
+    #[must_use]
+    pub fn is_converting(&self) -> bool {
+        matches!(self.change(), Some(VolumeChange::Convert { .. }))
+    }
+
+    /// How it was lost, if it is.
+    #[must_use]
+    pub fn cause_of_loss(&self) -> &'static str {
+        if self.replication.is_some() {
+            "the recovery found no whole replica"
+        } else {
+            "its node was removed from the cluster"
+        }
+    }
+
+    /// The record stands only for files that a failed creation or a conversion has left, until they are removed.
+    #[must_use]
+    pub fn is_leftover(&self) -> bool {
+        self.succeeded.is_none() && self.change() == Some(&VolumeChange::Delete)
+    }
+
+    /// The node that carries out its task.
+    #[must_use]
+    pub fn worker(&self) -> NodeId {
+        if let Some(VolumeChange::Convert { replicas: 1, node }) = self.change() { *node } else { self.node }
+    }
+
     #[must_use]
     pub fn project(&self) -> Option<&str> {
         Some(&self.owner.as_ref()?.project)
@@ -96,6 +207,9 @@ pub struct VolumeSnapshot {
     pub size_mib: u64,
     #[n(3)]
     pub created: Wall,
+    /// The snapshot of a replicated volume is replicated in the same way. Since cluster version 5.
+    #[n(4)]
+    pub group: Option<GroupId>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -128,6 +242,9 @@ pub enum VolumeChange {
         /// Since cluster version 5.
         #[n(2)]
         owner: Option<VolumeOwner>,
+        /// `None` for a local volume. Since cluster version 5.
+        #[n(3)]
+        replicas: Option<u8>,
     },
     #[n(1)]
     Clone {
@@ -147,6 +264,14 @@ pub enum VolumeChange {
     DeleteSnapshot(#[n(0)] String),
     #[n(6)]
     Delete,
+    /// With one replica, the volume becomes local to `node`. Since cluster version 5.
+    #[n(7)]
+    Convert {
+        #[n(0)]
+        replicas: u8,
+        #[n(1)]
+        node: NodeId,
+    },
 }
 
 impl VolumeChange {
@@ -161,6 +286,7 @@ impl VolumeChange {
             VolumeChange::Restore(_) => "restoring",
             VolumeChange::DeleteSnapshot(_) => "deleting-snapshot",
             VolumeChange::Delete => "deleting",
+            VolumeChange::Convert { .. } => "moving",
         }
     }
 

@@ -28,6 +28,8 @@ pub struct CoreConfig {
     pub engines: Engines,
     /// Which of them this is.
     pub engine: EngineId,
+    /// An earlier process has run the engine of volumes, so it starts even if no volume is placed here.
+    pub has_volume_journal: bool,
     /// Of this process; higher than at every earlier start of the node.
     pub incarnation: Incarnation,
     /// Seeds election timeouts and other choices.
@@ -82,6 +84,12 @@ pub enum Event {
     Disk {
         op: OpId,
         result: Result<DiskDone, DiskError>,
+    },
+    /// An [`Effect::Image`] has ended.
+    Image {
+        group: GroupId,
+        token: u64,
+        result: volume::image::Result<volume::image::Done>,
     },
     /// So much is free on the journal's disk. Until the core is told, it takes that to be plenty.
     DiskSpace {
@@ -280,6 +288,14 @@ pub enum Request {
         #[n(1)]
         request: Box<Request>,
     },
+    /// Reads or changes a replicated volume; target `Leader(group)` or `Here`. From cluster version 5 on.
+    #[n(24)]
+    Volume {
+        #[n(0)]
+        group: GroupId,
+        #[n(1)]
+        request: volume::Request,
+    },
     /// The producers that this node's replica of a partition remembers; target `Here`.
     #[n(17)]
     Producers {
@@ -456,6 +472,8 @@ pub enum Reply {
     /// The leases that were granted.
     #[n(22)]
     VmsRenewed(#[n(0)] Vec<StartId>),
+    #[n(24)]
+    Volume(#[n(0)] volume::Reply),
 }
 
 /// One task of a node's supervision tree.
@@ -546,6 +564,14 @@ pub struct NodeStatus {
     pub without_kvm: Option<String>,
 }
 
+impl NodeStatus {
+    /// Its replicas of volumes that have finished their replay, or cannot.
+    pub fn volumes(&self) -> impl Iterator<Item = (&GroupView, &volume::Status)> {
+        let all = self.groups.iter().filter_map(|view| Some((view, view.volume.as_deref()?)));
+        all.filter(|(view, status)| view.role != "recovering" || status.trouble.is_some())
+    }
+}
+
 /// One group as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct GroupView {
@@ -581,6 +607,8 @@ pub struct GroupView {
     /// The first entry whose record in the WAL is damaged, so that the node could not start again.
     #[n(12)]
     pub lost_in_wal: Option<u64>,
+    #[n(13)]
+    pub volume: Option<Box<volume::Status>>,
 }
 
 /// What the outside must do. Of one flush, what is there to see comes first, then what is to be done, then the answers to
@@ -589,6 +617,12 @@ pub struct GroupView {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
     Disk(DiskOp),
+    /// An operation on the image of a volume's replica. Several may run at once.
+    Image {
+        group: GroupId,
+        token: u64,
+        op: volume::image::Op,
+    },
     Send {
         to: NodeId,
         channel: Channel,

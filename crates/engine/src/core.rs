@@ -60,7 +60,9 @@ fn order(effect: &Effect) -> u8 {
 fn is_routine(event: &Event) -> bool {
     let replicates = |message: &PeerMessage| matches!(message, PeerMessage::Raft { message, .. } if matches!(message.kind, RaftMessageKind::Append | RaftMessageKind::AppendResponse));
     match event {
-        Event::Disk { .. } | Event::Request { request: Request::Produce(_), .. } => true,
+        Event::Disk { .. }
+        | Event::Image { .. }
+        | Event::Request { request: Request::Produce(_) | Request::Volume { .. }, .. } => true,
         Event::Peer { messages, .. } => messages.iter().all(replicates),
         _ => false,
     }
@@ -139,6 +141,9 @@ impl NodeCore {
         match event {
             Event::Tick => self.tick(),
             Event::Disk { op, result } => self.with_replicas(|replicas, now| replicas.disk_done(op, result, now.mono)),
+            Event::Image { group, token, result } => {
+                self.with_replicas(|replicas, now| replicas.on_image(group, token, result, now))
+            }
             Event::DiskSpace { free_bytes } => self.replicas.journal.set_free_bytes(free_bytes),
             Event::Peer { from, messages } => self.on_messages(from, messages),
             Event::PeerUp { node, incarnation } => self.peer_up(node, incarnation),
@@ -267,6 +272,7 @@ impl NodeCore {
         self.run_local(|local, view| local.session.drive(view));
         self.control(|controllers, view| controllers.membership.drive(view));
         self.control(|controllers, view| controllers.balance.drive(view));
+        self.control(|_, view| handover::of_troubled_volumes(view));
         self.control(|controllers, view| controllers.lag.drive(view));
         self.control(|controllers, view| controllers.planner.drive(view));
         self.control(|controllers, view| controllers.leases.drive(view));

@@ -262,6 +262,7 @@ impl NodeCore {
             high_watermark: partition.map(|it| it.state.next_offset()),
             log_start_offset: partition.map(|it| it.start_offset()),
             bytes: self.replicas.retained_bytes(id),
+            volume: group.as_volume().map(|it| Box::new(it.replica.status())),
             lost_in_wal: partition.and_then(|it| it.lost_in_wal.first().copied()),
             lost: partition.filter(|it| !it.lost.is_empty()).map(|it| it.lost.values().copied().collect()),
         }

@@ -49,6 +49,10 @@ fn requests() {
         Request::ConsensusStats { listed_max: 5 },
         Request::DeleteRecords { group, offset: 7 },
         Request::Producers { group },
+        Request::Volume {
+            group,
+            request: volume::Request::Query { seen: 4, query: volume::Query::Scan { since: 2, extent: 3 } },
+        },
         Request::ReplicaSizes,
         Request::Quorum,
         Request::RenewVms(starts()),
@@ -69,6 +73,7 @@ fn requests() {
         Request::ProduceInTransaction { .. } | Request::EndTransaction { .. } | Request::Producers { .. } => V3,
         Request::ReplicaSizes | Request::Quorum | Request::RenewVms(_) => V3,
         Request::KeepLease { .. } | Request::ConsensusStats { .. } => V2,
+        Request::Volume { .. } => base::ClusterVersion::V5,
         Request::Fenced { .. } => base::ClusterVersion::V4,
         _ => V1,
     };
@@ -95,6 +100,7 @@ fn status() -> NodeStatus {
         high_watermark: Some(-1),
         lost: None,
         lost_in_wal: None,
+        volume: None,
         bytes: None,
     };
     NodeStatus {
@@ -151,6 +157,7 @@ fn replies() {
         Reply::ReplicaSizes([(GroupId(7), 9)].into()),
         Reply::Quorum(quorum()),
         Reply::VmsRenewed(starts()),
+        Reply::Volume(volume::Reply { index: 4, body: volume::Body::Size(256) }),
         Reply::Producers(vec![stream::ActiveProducer {
             id: 5_000,
             epoch: 1,
@@ -163,6 +170,7 @@ fn replies() {
     let since = |reply: &Reply| match reply {
         Reply::RecordsDeleted { .. } | Reply::Groups(_) | Reply::Transactions(_) | Reply::Producers(_) => V3,
         Reply::ReplicaSizes(_) | Reply::Quorum(_) | Reply::VmsRenewed(_) => V3,
+        Reply::Volume(_) => base::ClusterVersion::V5,
         Reply::LeaseKept { .. } | Reply::ConsensusStats(_) => V2,
         _ => V1,
     };
@@ -188,4 +196,31 @@ fn starts() -> Vec<compute::StartId> {
 fn quorum() -> engine::Quorum {
     let member = engine::QuorumMember { node: NodeId(1), voter: true, matched: 4, heard: Some(base::Wall(5)) };
     engine::Quorum { leader: NodeId(1), term: 2, commit: 3, members: vec![member] }
+}
+
+#[test]
+fn volumes() {
+    use volume::{Attachment, Command, Content, Message, Part, Pull, PullReason, Run, State};
+
+    const V5: base::ClusterVersion = base::ClusterVersion::V5;
+    let mut fixtures = Fixtures::of(env!("CARGO_MANIFEST_DIR"), "volumes");
+    let by = Attachment { revision: 9, process: 2, connection: 1 };
+    let commands = [
+        Command::Noop,
+        Command::Grow(512),
+        Command::Seal,
+        Command::Attach { by, writes: true },
+        Command::Write { by, sequence: 1, blocks: 300..301 },
+    ];
+    let mut state = State::default();
+    for (index, command) in (1..).zip(&commands) {
+        fixtures.value(V5, &format!("command-{index}"), command);
+        state.apply(index, &command.to_entry(&[7; 4096])).unwrap();
+    }
+    fixtures.value(V5, "state", &state);
+    let contents = [Content::Hole, Content::Damaged, Content::Data { index: 5, bytes: "data".into() }];
+    let pull = Pull { extent: 1, since: 2, through: 5, reason: PullReason::Repair };
+    let runs = contents.map(|content| Run { blocks: 300..301, content }).into();
+    fixtures.value(V5, "part", &Message::Part(Part { pull, changed: 5, runs, digest: 6 }));
+    fixtures.finish();
 }

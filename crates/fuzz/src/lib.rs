@@ -5,6 +5,7 @@ mod batches;
 mod encodings;
 mod guests;
 mod registry;
+mod volumes;
 
 use base::SplitMix64;
 
@@ -37,6 +38,8 @@ pub const TARGETS: &[Target] = &[
     Target { name: "erlang-text", run: beam::fuzzing::read_text, examples: beam::fuzzing::texts },
     Target { name: "token", run: encodings::token, examples: || encodings::fixtures(&["wire"]) },
     Target { name: "log", run: encodings::log, examples: encodings::logs },
+    Target { name: "nbd", run: volumes::conversation, examples: volumes::conversations },
+    Target { name: "volume-entry", run: volumes::entry, examples: volumes::entries },
 ];
 
 fn requests() -> Vec<Vec<u8>> {

@@ -171,6 +171,7 @@ impl Metadata {
             Command::ChangeSchemas { seen, change } => self.schemas.try_apply(*seen, change),
             Command::ChangeImages { change } => self.change_images(change),
             Command::ChangeVolume { name, change } => self.change_volume(context, name, change),
+            Command::AdvanceVolumeTask { name, task, step } => self.advance_volume_task(context, name, *task, *step),
             Command::FinishVolumeTask { name, task, failure } => {
                 self.finish_volume_task(context, name, *task, failure);
                 Ok(CommandResult::Done)

@@ -17,7 +17,7 @@ use crate::apply::{Applied, Context, Refusal, invalid};
 use crate::{CommandResult, Metadata, TopicRecord};
 
 fn needs_more_nodes(key: &str, value: &str, nodes: u64) -> bool {
-    let counts_replicas = key == REPLICATION_FACTOR.key || key == "min.insync.replicas";
+    let counts_replicas = [REPLICATION_FACTOR.key, VOLUME_REPLICAS.key, "min.insync.replicas"].contains(&key);
     counts_replicas && value.parse().is_ok_and(|replicas: u64| replicas > nodes)
 }
 

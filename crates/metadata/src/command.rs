@@ -562,6 +562,16 @@ pub enum Command {
         #[n(2)]
         failure: Option<(ErrorCode, String)>,
     },
+    /// Since cluster version 5.
+    #[n(159)]
+    AdvanceVolumeTask {
+        #[n(0)]
+        name: String,
+        #[n(1)]
+        task: u64,
+        #[n(2)]
+        step: compute::VolumeStep,
+    },
     /// Changes a secret, or the keys for secrets.
     #[n(130)]
     ChangeSecrets {

@@ -74,6 +74,7 @@ pub const EVENTS: &[(&str, &str)] = &[
     ("volume.restored", "a volume was taken back to a snapshot"),
     ("volume.snapshot_created", "a snapshot is complete"),
     ("volume.snapshot_deleted", "a snapshot is gone"),
+    ("volume.updated", "a volume has another number of replicas, or has moved to another node"),
     ("webhook.created", "`muster webhook create`; the new webhook gets this event first"),
 ];
 
@@ -116,7 +117,7 @@ pub const FIELDS: &[(&str, &str)] = &[
     ("reason", "why, in words; may be empty"),
     ("recovery", "id of the recovery"),
     ("remedy", "what to do about the alert"),
-    ("replicas", "how many replicas the app should have"),
+    ("replicas", "how many replicas the app or volume should have"),
     ("revision", "number of the app's revision"),
     ("run", "number of the run, or null"),
     ("sequence", "number of the event, without gaps except after a recovery"),

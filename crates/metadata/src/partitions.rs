@@ -36,6 +36,9 @@ impl Metadata {
     pub fn replica_target(&self, partition: &PartitionRecord) -> usize {
         let wanted = match &partition.assignment {
             Some(assignment) => Some(assignment.nodes.len()),
+            None if partition.group.is_volume() => {
+                self.volume_of(partition).map(|it| it.replicas().max(it.next_replicas()).into())
+            }
             None => self.topic_of(partition).and_then(|topic| topic.replication_factor).map(usize::from),
         };
         self.staying().take(wanted.unwrap_or(ELASTIC_REPLICATION_FACTOR)).count()
@@ -60,8 +63,10 @@ impl Metadata {
             return self.assigned_plan(partition, assignment);
         }
         let target = self.replica_target(partition);
+        let is_drained = self.leaves_drained_nodes(partition);
+        let stays = |node| if is_drained { self.takes_replicas(node) } else { self.holds(node) };
         let mut counted: Vec<ReplicaRecord> =
-            partition.replicas.iter().filter(|r| !r.retired && self.holds(r.node)).copied().collect();
+            partition.replicas.iter().filter(|r| !r.retired && stays(r.node)).copied().collect();
         // Of too many (a lost node came back) the newest goes, and first those that do not vote yet; but where two share a
         // failure domain and there is another one, one of the two.
         counted.sort_by_key(|r| (!r.voter, r.replica));
@@ -121,6 +126,7 @@ impl Metadata {
         let partition = &mut self.partitions[&group];
         partition.replicas.push(ReplicaRecord { replica, node, voter: false, retired: false });
         partition.order_replicas();
+        self.prefer_volume_node(group);
         Ok(CommandResult::ReplicaAdded { replica })
     }
 

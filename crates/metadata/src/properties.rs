@@ -186,6 +186,11 @@ impl Command {
             // The cluster. Shorter retention frees space, and a throttle may hold up replicas that move off a full disk.
             Command::SetClusterVersion { .. } => row(V1, BOUNDED, Refuse, &[]),
             Command::HoldVersion { .. } => row(V2, BOUNDED, Refuse, &[]),
+            Command::ConfigureCluster { changes }
+                if changes.iter().any(|(key, _)| key == crate::cluster_settings::VOLUME_REPLICAS.key) =>
+            {
+                row(ClusterVersion::V5, BOUNDED, Accept, &[])
+            }
             Command::ConfigureCluster { .. } => row(V4, BOUNDED, Accept, &[]),
             Command::ConfigureBroker { .. } => row(V3, BOUNDED, Accept, &[]),
             Command::TrimOutbox { .. } => row(V1, BOUNDED, Accept, &[]),
@@ -298,7 +303,9 @@ impl Command {
                 }
             },
             Command::ChangeVolume { change, .. } => match change {
-                VolumeChange::Create { owner: Some(_), .. } => row(ClusterVersion::V5, UNBOUNDED, Refuse, &[]),
+                VolumeChange::Create { owner: Some(_), .. }
+                | VolumeChange::Create { replicas: Some(_), .. }
+                | VolumeChange::Convert { .. } => row(ClusterVersion::V5, UNBOUNDED, Refuse, &[]),
                 VolumeChange::Create { .. }
                 | VolumeChange::Clone { .. }
                 | VolumeChange::Grow(_)
@@ -306,6 +313,15 @@ impl Command {
                 | VolumeChange::Restore(_) => row(V3, UNBOUNDED, Refuse, &[]),
                 VolumeChange::DeleteSnapshot(_) | VolumeChange::Delete => row(V3, BOUNDED, Accept, &[]),
             },
+            Command::AdvanceVolumeTask { name, step: compute::VolumeStep::Draft(_), .. } => {
+                let groups = partitions_bytes(
+                    name,
+                    1 + compute::VOLUME_SNAPSHOTS_MAX as u32,
+                    Some(compute::VOLUME_REPLICAS_MAX.into()),
+                );
+                row(ClusterVersion::V5, UNBOUNDED.plus(groups), Refuse, &[CreatesPartitions])
+            }
+            Command::AdvanceVolumeTask { .. } => row(ClusterVersion::V5, BOUNDED, Accept, &[]),
             Command::FinishVolumeTask { .. } => row(V3, BOUNDED, Accept, &[]),
             Command::ChangeImages { change } => match change {
                 ImageChange::Put { record, .. } => row(record.image.since(), UNBOUNDED, Refuse, &[]),
@@ -395,7 +411,9 @@ impl Command {
                         let cost = UNBOUNDED.plus(partitions_bytes(name, *partitions, *replication_factor));
                         row(V3, cost, Refuse, &[CreatesPartitions])
                     }
-                    RestorePart::Volume { owner: Some(_), .. } => row(ClusterVersion::V5, UNBOUNDED, Refuse, &[]),
+                    RestorePart::Volume { owner: Some(_), .. } | RestorePart::Volume { replicas: Some(_), .. } => {
+                        row(ClusterVersion::V5, UNBOUNDED, Refuse, &[])
+                    }
                     RestorePart::Volume { .. } => row(V3, UNBOUNDED, Refuse, &[]),
                     RestorePart::Image(image) => row(image.since(), UNBOUNDED, Refuse, &[]),
                     RestorePart::ImageName(_, record) => row(record.image.since(), UNBOUNDED, Refuse, &[]),

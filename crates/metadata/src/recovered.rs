@@ -47,7 +47,10 @@ impl Metadata {
     /// What a recovery on `node`, which has replicas of the partitions `kept`, takes away.
     #[must_use]
     pub fn losses(&self, node: NodeId, kept: &BTreeSet<GroupId>) -> Losses {
-        let lost = self.partitions.values().filter(|partition| !kept.contains(&partition.group));
+        let lost = self
+            .partitions
+            .values()
+            .filter(|partition| !kept.contains(&partition.group) && !partition.group.is_volume());
         let mut partitions: Vec<_> = lost.map(|lost| (lost.topic.clone(), lost.partition)).collect();
         partitions.sort_unstable();
         // Without a node as far as this survivor knows, it may have got one of which it did not hear.
@@ -146,6 +149,11 @@ impl Metadata {
             if survival.kept.contains(&old.group) {
                 replicas.insert(old.group, replica);
                 self.partitions.insert(old.group, PartitionRecord { replicas: vec![record], ..old });
+                continue;
+            }
+            // A volume counts as lost, and does not begin empty.
+            if old.group.is_volume() {
+                self.partitions.remove(&old.group);
                 continue;
             }
             // Another group, that shares nothing with the one that is lost.

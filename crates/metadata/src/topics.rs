@@ -331,7 +331,10 @@ impl Metadata {
         factor: usize,
     ) -> GroupId {
         self.next.group += 1;
-        let group = GroupId(self.next.group);
+        let group = match topic.starts_with(crate::volumes::GROUP_PREFIX) {
+            true => GroupId::of_volume(self.next.group),
+            false => GroupId(self.next.group),
+        };
         let replicas: Vec<_> = self
             .place_partition(factor, group, context.silent)
             .into_iter()

@@ -37,7 +37,11 @@ impl Metadata {
 
     fn mark_volumes(&mut self, ids: &[u64], mark: Option<&UncleanShutdown>) {
         for id in ids {
-            if let Some(name) = self.volumes.values().find(|volume| volume.id == *id).map(|volume| volume.name.clone())
+            if let Some(name) = self
+                .volumes
+                .values()
+                .find(|volume| volume.id == *id && volume.succeeded.is_some())
+                .map(|volume| volume.name.clone())
             {
                 self.volumes[&name].unclean = mark.cloned();
             }

@@ -52,7 +52,7 @@ impl Metadata {
         Demand {
             spec,
             root_on: root.map(|assignment| assignment.node),
-            volumes_on: self.volumes_node(spec),
+            volumes: self.volume_demand(spec),
             avoid: vm.service.as_ref().and_then(|service| service.lost_on),
             failed_on: vm.failed_starts().iter().map(|start| start.node).collect(),
             image_on: image.into_iter().flat_map(|image| self.image_holders(&image.digest)).collect(),

@@ -172,6 +172,7 @@ impl Metadata {
         placement: &str,
     ) -> Applied {
         self.check_active(node, "VMs")?;
+        self.check_volumes_at_assignment(vm, node)?;
         self.change_vm_by_id(context, vm, |vm| lifecycle::assign(vm, node, epoch, placement.to_owned(), context.now))
     }
 
@@ -294,6 +295,7 @@ impl Metadata {
         let outcome = change(&mut vm);
         assert!(vm.epoch >= before.epoch, "VM {id}: the epoch fences earlier assignments, and never goes back");
         assert!(vm.incarnation >= before.incarnation, "VM {id}: the incarnation never goes back");
+        self.grant_volumes(context, &mut vm, &before);
         service::settle(&mut vm, before.start_id(), self.nodes.len());
         if self.cluster_version >= ClusterVersion::V4 {
             service::judge_run(&mut vm, &before, context.now);
@@ -333,6 +335,7 @@ impl Metadata {
                 }
             }
         }
+        self.lead_volumes_beside(id, before.start_id());
         self.replica_changed(context, &before);
         self.attempt_changed(context, &before);
         Ok(CommandResult::Done)

@@ -1,13 +1,17 @@
 //! Volumes. A user's command records a task; the volume's node carries it out and reports. Only that report changes size
 //! or snapshots, or removes the record.
 
+mod conversion;
+mod groups;
+
 use base::{ErrorCode, NodeId};
 use compute::{
-    VOLUME_MIB, VOLUME_SNAPSHOTS_MAX, VOLUMES_MAX, VmPhase, VmRecord, VmSpec, VolumeChange, VolumeFailure, VolumeMount,
-    VolumeRecord, VolumeSnapshot, VolumeTask,
+    Replication, VOLUME_MIB, VOLUME_SNAPSHOTS_MAX, VOLUMES_MAX, VmPhase, VmRecord, VmSpec, VolumeChange, VolumeDemand,
+    VolumeFailure, VolumeMount, VolumeRecord, VolumeSnapshot, VolumeTask,
 };
 use serde_json::json;
 
+pub(crate) use self::groups::GROUP_PREFIX;
 use crate::apply::{Applied, Context, Refusal, invalid, not_found, refuse};
 use crate::{CommandResult, Metadata, NodeLifecycle};
 
@@ -50,20 +54,52 @@ impl Metadata {
         self.vms.values().filter_map(move |vm| Some((vm, mounts(&vm.spec).find(|mount| mount.id == id)?)))
     }
 
+    /// The local volumes of a node.
     pub fn volumes_on(&self, node: NodeId) -> impl Iterator<Item = &VolumeRecord> {
-        self.volumes.values().filter(move |volume| volume.node == node)
+        self.volumes.values().filter(move |volume| volume.local_node() == Some(node))
     }
 
-    /// Whether its node was removed from the cluster.
+    /// Whether its node was removed from the cluster or, if it is replicated, a recovery has found no whole replica.
     #[must_use]
     pub fn volume_is_lost(&self, volume: &VolumeRecord) -> bool {
+        if let Some(replication) = volume.replication {
+            return replication.group.is_some_and(|group| !self.partitions.contains_key(&group));
+        }
         self.nodes.get(&volume.node).is_none_or(|node| node.lifecycle == NodeLifecycle::Removing)
     }
 
     /// The node to which its volumes tie a VM.
     #[must_use]
     pub fn volumes_node(&self, spec: &VmSpec) -> Option<NodeId> {
-        mounts(spec).find_map(|mount| self.volumes.get(&mount.name)).map(|volume| volume.node)
+        mounts(spec).find_map(|mount| self.volumes.get(&mount.name)?.local_node())
+    }
+
+    /// Whether one of its volumes is being moved, so that the VM has to stop and follow it.
+    #[must_use]
+    pub fn awaits_volume(&self, spec: &VmSpec) -> bool {
+        mounts(spec).filter_map(|mount| self.volumes.get(&mount.name)).any(VolumeRecord::is_converting)
+    }
+
+    pub(crate) fn volume_demand(&self, spec: &VmSpec) -> VolumeDemand {
+        let volumes = || mounts(spec).filter_map(|mount| self.volumes.get(&mount.name));
+        let local_on = self.volumes_node(spec);
+        let obstacle = volumes().find_map(|volume| match volume.local_node() {
+            _ if volume.is_converting() => Some(format!("volume {} is being moved", volume.name)),
+            Some(node) if Some(node) != local_on => {
+                Some("its volumes are on different nodes: see `muster volume update`".into())
+            }
+            _ => None,
+        });
+        let replicas = volumes().filter_map(|volume| self.partitions.get(&volume.group()?)).flat_map(|it| &it.replicas);
+        VolumeDemand { obstacle, local_on, replicas_on: replicas.filter(|it| !it.retired).map(|it| it.node).collect() }
+    }
+
+    /// The planner may have chosen the node before a conversion began.
+    pub(crate) fn check_volumes_at_assignment(&self, vm: base::VmId, node: NodeId) -> Checked {
+        let vm = self.vms.get(&vm).filter(|_| self.cluster_version >= base::ClusterVersion::V5);
+        let VolumeDemand { obstacle, local_on, .. } = vm.map(|vm| self.volume_demand(&vm.spec)).unwrap_or_default();
+        let elsewhere = local_on.filter(|it| *it != node).map(|_| "its volumes are on another node".to_owned());
+        obstacle.or(elsewhere).map_or(Ok(()), not_now)
     }
 
     /// Whether the VM of that name may have the volumes of `spec`.
@@ -75,7 +111,7 @@ impl Metadata {
                 return not_now(format!("volume {name} was replaced meanwhile; try again"));
             }
             self.check_usable(volume)?;
-            if let Some(node) = node.filter(|node| *node != volume.node) {
+            if let Some(node) = node.filter(|node| volume.local_node().is_some_and(|own| own != *node)) {
                 let [here, there] = [node, volume.node].map(|node| self.member_name(node));
                 return not_now(format!("volume {name} is on {there}, but the VM has to run on {here}"));
             }
@@ -97,11 +133,11 @@ impl Metadata {
         all.try_for_each(|mount| self.check_usable(self.find_volume(&mount.name)?))
     }
 
-    /// Volumes cannot move, so their node cannot leave without loss.
+    /// Local volumes do not move by themselves, so their node cannot leave without loss.
     pub(crate) fn check_no_volumes(&self, node: NodeId) -> Checked {
         let Some(volume) = self.volumes_on(node).next() else { return Ok(()) };
         not_now(format!(
-            "the node has volumes, such as {}, which cannot move: save their files with `muster vm cp` and delete them first",
+            "the node has volumes, such as {}, which cannot move by themselves: run `muster node drain --move-volumes` first, or delete them",
             volume.name
         ))
     }
@@ -119,29 +155,49 @@ impl Metadata {
     /// It has a file, which is not about to be replaced or removed.
     fn check_usable(&self, volume: &VolumeRecord) -> Checked {
         if self.volume_is_lost(volume) {
-            return not_now(format!("volume {} is lost: its node was removed from the cluster", volume.name));
+            return not_now(format!("volume {} is lost: {}", volume.name, volume.cause_of_loss()));
         }
         match (volume.succeeded, volume.change()) {
             (None, None) => not_now(format!("volume {} could not be created: delete it and try again", volume.name)),
-            (None, _) | (_, Some(VolumeChange::Restore(_) | VolumeChange::Delete)) => check_idle(volume),
+            (None, _) | (_, Some(VolumeChange::Restore(_) | VolumeChange::Delete | VolumeChange::Convert { .. })) => {
+                check_idle(volume)
+            }
             _ => Ok(()),
         }
     }
 
     pub(crate) fn change_volume(&mut self, context: Context, name: &str, change: &VolumeChange) -> Applied {
         let mut volume = match change {
-            VolumeChange::Create { node, size_mib, owner } => {
-                self.new_volume(context, name, *node, *size_mib).map(|new| VolumeRecord { owner: owner.clone(), ..new })
+            VolumeChange::Create { node, size_mib, owner, replicas } => {
+                replicas.map_or(Ok(()), |replicas| self.check_replicas(replicas))?;
+                let replication = replicas.filter(|it| *it > 1).map(|replicas| Replication { replicas, group: None });
+                self.new_volume(context, name, *node, *size_mib).map(|new| VolumeRecord {
+                    owner: owner.clone(),
+                    replication,
+                    ..new
+                })
             }
             VolumeChange::Clone { source, snapshot } => self.new_clone(context, name, source, snapshot.as_deref()),
             _ => self.find_volume(name).and_then(|volume| self.check_change(volume, change).map(|()| volume.clone())),
         }?;
-        let (task, lost) = (context.index, self.volume_is_lost(&volume));
+        let task = context.index;
+        // Replicas follow the tables by themselves, and the node of a lost volume will report nothing.
+        let needs_no_node = match change {
+            _ if volume.replication.is_none() => self.volume_is_lost(&volume),
+            VolumeChange::Convert { replicas, .. } => *replicas > 1,
+            change => change.frees_space(),
+        };
+        if volume.replication.is_some()
+            && let Some(node) = self.node_of_writer(volume.id)
+        {
+            volume.node = node;
+        }
         volume.task = Some(VolumeTask { id: task, change: change.clone() });
-        self.volumes.insert(name.to_owned(), volume);
-        if lost {
-            // Only a deletion gets here, and no node will report it.
+        self.volumes.insert(name.to_owned(), volume.clone());
+        if needs_no_node {
             self.finish_volume_task(context, name, task, &None);
+        } else if volume.is_converting() {
+            self.evict_users(context, &volume);
         }
         Ok(CommandResult::VolumeTask { task })
     }
@@ -177,15 +233,24 @@ impl Metadata {
             succeeded: None,
             unclean: None,
             owner: None,
+            replication: None,
+            draft: None,
         })
     }
 
     fn new_clone(&self, context: Context, name: &str, source: &str, snapshot: Option<&str>) -> Checked<VolumeRecord> {
         let source = self.find_volume(source)?;
-        self.check_usable(source)?;
+        // A replicated snapshot may have outlived its volume.
+        if source.replication.is_none() || snapshot.is_none() {
+            self.check_usable(source)?;
+        }
         check_idle(source)?;
         let snapshot = snapshot.map(|snapshot| find_snapshot(source, snapshot)).transpose()?;
-        self.new_volume(context, name, source.node, snapshot.map_or(source.size_mib, |snapshot| snapshot.size_mib))
+        let mut able = self.node_of_writer(source.id).into_iter().chain(self.nodes.keys().copied());
+        let node = source.local_node().or_else(|| able.find(|node| self.takes_replicas(*node))).unwrap_or(source.node);
+        let clone =
+            self.new_volume(context, name, node, snapshot.map_or(source.size_mib, |snapshot| snapshot.size_mib))?;
+        Ok(VolumeRecord { replication: source.replication.map(|it| Replication { group: None, ..it }), ..clone })
     }
 
     fn check_change(&self, volume: &VolumeRecord, change: &VolumeChange) -> Checked {
@@ -193,6 +258,9 @@ impl Metadata {
         let mut users = self.volume_users(volume.id).map(|(vm, _)| vm);
         if *change != VolumeChange::Delete {
             self.check_usable(volume)?;
+        } else if volume.succeeded.is_none() && (volume.task.is_none() || self.volume_is_lost(volume)) {
+            // Nothing has it, although the record of discarded files shares the id of their volume.
+            return Ok(());
         } else if let Some((app, _)) = self.app_specs().find(|(_, spec)| mounts(&spec.vm).any(|it| it.id == volume.id))
         {
             return not_now(format!("volume {name} is attached to app {app}: delete or change that app first"));
@@ -205,7 +273,7 @@ impl Metadata {
         }
         check_idle(volume)?;
         let copies = |other: &&VolumeRecord| {
-            other.node == volume.node
+            (other.node == volume.node || volume.replication.is_some())
                 && matches!(other.change(), Some(VolumeChange::Clone { source, .. }) if source == name)
         };
         if let Some(clone) = self.volumes.values().find(copies) {
@@ -232,6 +300,7 @@ impl Metadata {
                 running.map_or(Ok(()), |vm| not_now(format!("volume {name} is in use: stop VM {} first", vm.name)))
             }
             VolumeChange::DeleteSnapshot(snapshot) => find_snapshot(volume, snapshot).map(drop),
+            VolumeChange::Convert { replicas, node } => self.check_conversion(volume, *replicas, *node),
             VolumeChange::Create { .. } | VolumeChange::Clone { .. } | VolumeChange::Delete => Ok(()),
         }
     }
@@ -244,7 +313,8 @@ impl Metadata {
         task: u64,
         failure: &Option<(ErrorCode, String)>,
     ) {
-        let Some(mut volume) = self.volumes.get(name).cloned() else { return };
+        let Some(before) = self.volumes.get(name).cloned() else { return };
+        let mut volume = before.clone();
         let Some(current) = volume.task.take().filter(|current| current.id == task) else {
             return;
         };
@@ -257,10 +327,11 @@ impl Metadata {
         };
         (event["volume"], event["node"]) = (json!(name), json!(volume.node.0));
         self.publish(context, name, event);
-        if failure.is_none() && current.change == VolumeChange::Delete {
-            self.volumes.remove(name);
-        } else {
-            self.volumes.insert(name.to_owned(), volume);
+        volume.draft = None;
+        let is_deleted = failure.is_none() && current.change == VolumeChange::Delete;
+        self.put_volume(&before, (!is_deleted).then_some(volume));
+        if before.is_converting() {
+            self.end_conversion(context, &before);
         }
     }
 }
@@ -268,6 +339,12 @@ impl Metadata {
 /// Records what a task has done, and returns its event.
 fn complete(context: Context, volume: &mut VolumeRecord, task: &VolumeTask) -> serde_json::Value {
     volume.succeeded = Some(task.id);
+    let mut drafted = volume.draft.take().into_iter().flat_map(|draft| draft.groups);
+    let group = drafted.next();
+    if let Some(replication) = volume.replication.as_mut().filter(|_| !matches!(task.change, VolumeChange::Snapshot(_)))
+    {
+        replication.group = group.or(replication.group);
+    }
     match &task.change {
         VolumeChange::Create { .. } | VolumeChange::Clone { .. } => {
             json!({ "event": "volume.created", "size_mib": volume.size_mib })
@@ -278,7 +355,7 @@ fn complete(context: Context, volume: &mut VolumeRecord, task: &VolumeTask) -> s
         }
         VolumeChange::Snapshot(name) => {
             let (id, size_mib, created) = (task.id, volume.size_mib, context.now);
-            volume.snapshots.push(VolumeSnapshot { id, name: name.clone(), size_mib, created });
+            volume.snapshots.push(VolumeSnapshot { id, name: name.clone(), size_mib, created, group });
             json!({ "event": "volume.snapshot_created", "snapshot": name })
         }
         VolumeChange::Restore(name) => {
@@ -288,6 +365,16 @@ fn complete(context: Context, volume: &mut VolumeRecord, task: &VolumeTask) -> s
         VolumeChange::DeleteSnapshot(name) => {
             volume.snapshots.retain(|snapshot| snapshot.name != *name);
             json!({ "event": "volume.snapshot_deleted", "snapshot": name })
+        }
+        VolumeChange::Convert { replicas, node } => {
+            let keeps_groups = volume.replication.is_some() && *replicas > 1;
+            volume.replication =
+                (*replicas > 1).then(|| Replication { replicas: *replicas, group: volume.group().or(group) });
+            volume.snapshots.iter_mut().filter(|_| !keeps_groups).for_each(|snapshot| snapshot.group = drafted.next());
+            if *replicas == 1 {
+                volume.node = *node;
+            }
+            json!({ "event": "volume.updated", "replicas": replicas })
         }
         VolumeChange::Delete => json!({ "event": "volume.deleted" }),
     }

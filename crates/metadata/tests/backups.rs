@@ -46,7 +46,7 @@ fn stage(state: &mut Metadata) -> u64 {
     let (name, topic_id) = ("orders".to_owned(), TopicId([2; 16]));
     let parts = [
         RestorePart::Topic { name, topic_id, partitions: 2, replication_factor: None, config: Vec::new() },
-        RestorePart::Volume { name: "data".into(), node: NODE, size_mib: 16, owner: None },
+        RestorePart::Volume { name: "data".into(), node: NODE, size_mib: 16, owner: None, replicas: None },
         RestorePart::State(old.for_backup().encode()),
     ];
     for part in parts.into_iter().chain((0..40).map(|n| RestorePart::Vm(format!("vm{n:060}"), spec.clone()))) {

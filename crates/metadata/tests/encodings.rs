@@ -67,7 +67,7 @@ fn set_quotas() -> Command {
 
 fn volume_changes() -> [VolumeChange; 7] {
     [
-        VolumeChange::Create { node: NodeId(1), size_mib: 64, owner: None },
+        VolumeChange::Create { node: NodeId(1), size_mib: 64, owner: None, replicas: None },
         VolumeChange::Snapshot("old".into()),
         VolumeChange::Grow(128),
         VolumeChange::Restore("old".into()),
@@ -83,12 +83,20 @@ fn volumes() {
     fixtures.each(|_| ClusterVersion::V3, &volume_changes());
     let record = compute::VolumeRecord {
         owner: None,
+        replication: None,
+        draft: None,
         id: 1,
         name: "name".into(),
         node: NodeId(2),
         size_mib: 64,
         created: Wall(3),
-        snapshots: vec![compute::VolumeSnapshot { id: 4, name: "old".into(), size_mib: 32, created: Wall(5) }],
+        snapshots: vec![compute::VolumeSnapshot {
+            id: 4,
+            name: "old".into(),
+            size_mib: 32,
+            created: Wall(5),
+            group: None,
+        }],
         task: Some(compute::VolumeTask { id: 8, change: VolumeChange::Grow(128) }),
         failure: Some(compute::VolumeFailure { task: 7, code: ErrorCode::DiskFull, reason: "why".into() }),
         succeeded: Some(6),
@@ -96,7 +104,15 @@ fn volumes() {
     };
     fixtures.value(ClusterVersion::V3, "record", &record);
     let unclean = Some(compute::UncleanShutdown { deleted_vm: Some("web".into()) });
-    fixtures.value(ClusterVersion::V4, "unclean", &compute::VolumeRecord { unclean, ..record });
+    fixtures.value(ClusterVersion::V4, "unclean", &compute::VolumeRecord { unclean, ..record.clone() });
+    let group = base::GroupId::of_volume(9);
+    let replicated = compute::VolumeRecord {
+        replication: Some(compute::Replication { replicas: 3, group: Some(group) }),
+        draft: Some(compute::VolumeDraft { id: 10, groups: vec![group] }),
+        task: Some(compute::VolumeTask { id: 8, change: VolumeChange::Convert { replicas: 1, node: NodeId(2) } }),
+        ..record
+    };
+    fixtures.value(ClusterVersion::V5, "replicated", &replicated);
     fixtures.finish();
 }
 
@@ -108,6 +124,7 @@ fn services() {
     let service = Service {
         suspended: None,
         roles_at_start: None,
+        volume_grants: None,
         revision: 2,
         fencing: compute::Fencing::On,
         exit: Some(Exit { code: Some(3), reason: "why".into() }),
@@ -246,6 +263,7 @@ fn commands() -> Vec<Command> {
         Command::GrantOwnedLease { ttl_ms: 5_000, owner: name() },
         Command::ChangeAccess { change: metadata::AccessChange::DeleteUser { name: name() } },
         Command::ChangeVolume { name: name(), change: VolumeChange::Grow(128) },
+        Command::AdvanceVolumeTask { name: name(), task: 7, step: compute::VolumeStep::Adopt(8) },
         Command::FinishVolumeTask { name: name(), task: 7, failure: Some((ErrorCode::DiskFull, "why".into())) },
         Command::ChangeBeam { name: name(), change: metadata::BeamChange::Detach },
         Command::EndLease { lease: LeaseId(3), expired: true },

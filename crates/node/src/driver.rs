@@ -61,6 +61,7 @@ pub(crate) struct Sources {
 pub(crate) struct Sinks {
     pub transport: Transport,
     pub disk: Disk,
+    pub images: crate::disk::images::Images,
     pub views: Arc<Views>,
     pub supervisor: Supervisor,
     pub turns: Turns,
@@ -332,6 +333,7 @@ impl Driver {
     fn carry_out(&mut self, effect: Effect) -> Result<(), End> {
         match effect {
             Effect::Disk(op) => self.sinks.disk.submit(op),
+            Effect::Image { group, token, op } => self.sinks.images.submit(group, token, op),
             Effect::Send { to, channel, messages } => self.sinks.transport.send(to, channel, messages),
             Effect::Reply { id, outcome } => {
                 if let Some(reply) = self.replies.remove(&id) {

@@ -37,6 +37,8 @@ pub(crate) struct Views {
     /// Counts the records that were committed while this node led their partition.
     pub records_led: std::sync::atomic::AtomicU64,
     pub relays: RwLock<engine::Relays>,
+    /// The engine of volumes has been started.
+    pub runs_volumes: std::sync::atomic::AtomicBool,
     /// How many wait for the next state of the cluster.
     looking: AtomicUsize,
     /// Wakes the core when the first one does.
@@ -177,7 +179,9 @@ impl NodeHandle {
     /// Asks the core. The request is handed over at once, for each group in the order of calls; the answer comes by the deadline.
     pub fn request(&self, target: Target, deadline: Mono, request: Request) -> PendingReply {
         let (reply, answer) = PendingReply::channel();
-        let queue = &self.queues[self.engines.of_request(target, &request).0];
+        let engine = self.engines.of_request(target, &request);
+        let runs = engine != self.engines.volumes() || self.views.runs_volumes.load(Ordering::Relaxed);
+        let queue = &self.queues[if runs { engine.0 } else { 0 }];
         // A closed queue drops the sender, which answers that the node is stopping.
         if let Err(mpsc::error::TrySendError::Full(refused)) =
             queue.try_send(CoreRequest { deadline, target, request, reply })

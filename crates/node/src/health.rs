@@ -59,6 +59,7 @@ impl Health {
                 .filter(|view| view.lost.is_some() || view.lost_in_wal.is_some())
                 .map(|view| view.group)
                 .collect(),
+            volumes: status.volumes().map(|(view, status)| (view.group, status.clone())).collect(),
             beam_problems: self.attachments.problems(),
             expiring_secrets: operations::expiring_secrets(&self.handle.metadata(), &self.vault, Clock.now().wall),
             ..HealthReport::default()

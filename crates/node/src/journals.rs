@@ -2,7 +2,7 @@
 //!
 //! A single engine has its files directly in the journal's directory. Each of several has a directory `engine-N` there, with a
 //! file `ENGINE` that reads "N of COUNT". The number is fixed when the journal is created, because it decides where each replica
-//! is.
+//! is. The engine of volumes has the directory `volumes`, once it has run.
 
 use std::fs::File;
 use std::io::{ErrorKind, Write};
@@ -76,8 +76,36 @@ impl Journals {
         Ok(())
     }
 
+    pub fn has_volumes(&self) -> bool {
+        self.dir(self.engines.volumes()).is_dir()
+    }
+
+    /// Creates the directory of the engine of volumes; durable on return.
+    pub fn create_for_volumes(&self) -> Result<(), NodeError> {
+        let dir = self.dir(self.engines.volumes());
+        let created = std::fs::create_dir_all(&dir).and_then(|()| File::open(&self.root)?.sync_all());
+        created.map_err(NodeError::file("make the directory", &dir))
+    }
+
+    /// The engines that have a directory.
+    pub fn present(&self) -> impl Iterator<Item = EngineId> {
+        self.engines.all().chain(self.has_volumes().then(|| self.engines.volumes()))
+    }
+
+    /// Adds the hands for a journal of volumes that does not exist.
+    fn complete(&self, hands: impl Iterator<Item = Hands<'static>>) -> Vec<Hands<'static>> {
+        let empty: Hands<'_> = Box::new(|_| Ok(DiskDone::Listed(Vec::new())));
+        hands.chain([empty]).take(self.engines.count() + 1).collect()
+    }
+
     pub fn dir(&self, engine: EngineId) -> PathBuf {
-        if self.engines == Engines::ONE { self.root.clone() } else { subdirectory(&self.root, engine) }
+        if engine == self.engines.volumes() {
+            self.root.join("volumes")
+        } else if self.engines == Engines::ONE {
+            self.root.clone()
+        } else {
+            subdirectory(&self.root, engine)
+        }
     }
 
     /// Hands that change nothing, for each journal.
@@ -87,7 +115,7 @@ impl Journals {
             let recorded = log_ends.get(engine).map(|&(segment, lsn)| LogEnd { segment, lsn }).unwrap_or_default();
             Box::new(move |kind| read_with_witness(&files, &kind, recorded)) as Hands<'_>
         };
-        self.files().enumerate().map(read).collect()
+        self.complete(self.files().enumerate().map(read))
     }
 
     /// The same, but they take a log as it is even if it lacks confirmed writes.
@@ -98,15 +126,15 @@ impl Journals {
                 kind => files.only_read(&kind),
             }) as Hands<'_>
         };
-        self.files().map(read).collect()
+        self.complete(self.files().map(read))
     }
 
     pub fn writers(&self) -> Vec<Hands<'static>> {
-        self.files().map(|files| Box::new(move |kind| files.carry_out(&kind)) as Hands<'_>).collect()
+        self.complete(self.files().map(|files| Box::new(move |kind| files.carry_out(&kind)) as Hands<'_>))
     }
 
     fn files(&self) -> impl Iterator<Item = Files> {
-        self.engines.all().map(|engine| Files::of(&self.dir(engine)))
+        self.present().map(|engine| Files::of(&self.dir(engine)))
     }
 
     fn marker(&self, engine: EngineId) -> String {

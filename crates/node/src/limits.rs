@@ -23,3 +23,8 @@ pub const LOG_END_INTERVAL: Millis = Millis(5_000);
 pub const METRICS_OBJECTS_MAX: usize = 1_000;
 /// How long a start waits for the disk to finish the writes of a killed process. Linux gives a command to a disk 30 s.
 pub const LATE_WRITE_WAIT: Millis = Millis(60_000);
+/// The requests of one NBD connection that run at once, and their bytes. Further ones wait in its socket.
+pub const NBD_REQUESTS_MAX: usize = 64;
+pub const NBD_BYTES_MAX: u64 = 4 << 20;
+/// Replicas of volumes take no new space on a disk with less than this free, which is left to topics and keys.
+pub const VOLUME_RESERVE_BYTES: u64 = 512 << 20;

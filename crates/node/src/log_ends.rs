@@ -51,8 +51,12 @@ impl LogEndRecorder {
 
 /// Brings the witnesses and the record up to whichever knows more, before the journals are opened. The caller saves the record.
 pub(crate) fn align(journals: &Journals, record: &mut ClusterRecord) -> Result<(), NodeError> {
+    // A journal of volumes that has vanished is refused like any other.
+    if record.log_ends.as_ref().is_some_and(|ends| ends.len() > journals.engines.count()) {
+        journals.create_for_volumes()?;
+    }
     advance(journals, record)?;
-    for (engine, &(segment, lsn)) in journals.engines.all().zip(record.log_ends.iter().flatten()) {
+    for (engine, &(segment, lsn)) in journals.present().zip(record.log_ends.iter().flatten()) {
         let path = journals.dir(engine).join(FileId::WITNESS.name());
         let recorded = LogEnd { segment, lsn };
         if read(&path)? < recorded {
@@ -64,8 +68,8 @@ pub(crate) fn align(journals: &Journals, record: &mut ClusterRecord) -> Result<(
 
 fn advance(journals: &Journals, record: &mut ClusterRecord) -> Result<(), NodeError> {
     let ends = record.log_ends.get_or_insert_default();
-    ends.resize(journals.engines.count(), (0, 0));
-    for (engine, end) in journals.engines.all().zip(ends) {
+    ends.resize(journals.present().count().max(ends.len()), (0, 0));
+    for (engine, end) in journals.present().zip(ends) {
         let witnessed = read(&journals.dir(engine).join(FileId::WITNESS.name()))?;
         *end = (witnessed.segment, witnessed.lsn).max(*end);
     }

@@ -61,7 +61,9 @@ pub(crate) fn views(
 fn is_visible(call: &Call<Ports>, key: &metadata::AlertKey) -> bool {
     match key.kind.as_str() {
         "vm_down" => call.principal.sees(call.context.core.metadata().vm_owners().of(&key.subject)),
-        "volume_lost" | "beam_problem" => call.principal.sees(&key.subject),
+        "volume_lost" | "volume_stalled" | "volume_damaged" | "volume_degraded" | "beam_problem" => {
+            call.principal.sees(&key.subject)
+        }
         "certificate_expiring" if let Some(app) = key.subject.strip_prefix("app ") => call.principal.sees(app),
         "records_damaged" => crate::rights::sees_topic(call, key.subject.split('/').next().unwrap_or_default()),
         "node_unreachable"

@@ -35,7 +35,7 @@ fn every_list_continues_where_its_answer_ended() {
     let world = World::new(1);
     for n in 0..5 {
         register(&world, format!("s{n}"));
-        let change = compute::VolumeChange::Create { node: base::NodeId(1), size_mib: 16, owner: None };
+        let change = compute::VolumeChange::Create { node: base::NodeId(1), size_mib: 16, owner: None, replicas: None };
         world.apply(Command::ChangeVolume { name: format!("v{n}"), change });
         put(&world, &format!("app/{n}"), 1);
         world.value("topic.create", json!({ "name": format!("t{n}") })).unwrap();

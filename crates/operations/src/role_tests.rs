@@ -79,7 +79,7 @@ fn two_teams() -> Arc<World> {
         };
         let record = Box::new(ImageRecord { image, source: name.clone(), fingerprint: None, imported: Wall(0) });
         world.apply(Command::ChangeImages { change: ImageChange::Put { name: name.clone(), record, node: NodeId(1) } });
-        let change = compute::VolumeChange::Create { node: NodeId(1), size_mib: 16, owner: None };
+        let change = compute::VolumeChange::Create { node: NodeId(1), size_mib: 16, owner: None, replicas: None };
         world.apply(Command::ChangeVolume { name: name.clone(), change });
         let change =
             metadata::AccessChange::CreateUser { name: name.clone(), grants: vec![], password: Default::default() };

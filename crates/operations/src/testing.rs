@@ -386,6 +386,7 @@ impl State {
             high_watermark: (group != GroupId::META).then_some(5),
             lost: None,
             lost_in_wal: None,
+            volume: group.is_volume().then(Box::default),
             bytes: None,
         }
     }

@@ -22,5 +22,5 @@ commands! {
     Fenced FinishVolumeTask ForgetNode ForgetPreviousVmSpec GrantLease GrantOwnedLease GrowAssignedTopic GrowTopic
     HoldVersion NodeLost Once OpenSession PutKey Reassign RemoveNode RemoveReplica ReplaceReplica ReplicaVoter
     ReportVm RetireReplica RevokeToken SetClusterVersion SetQuotas SetScramCredentials StartAudit StartVm StopVm SuspendVm
-    TrimOutbox UpdateNode UpdateVm CreateHistoryTopic RestartVm
+    TrimOutbox UpdateNode UpdateVm CreateHistoryTopic RestartVm AdvanceVolumeTask
 }

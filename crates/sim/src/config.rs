@@ -236,6 +236,8 @@ pub struct SimConfig {
     pub apps: bool,
     /// With `background`: its only users visit an app that sleeps and scales, and write to its topic.
     pub sleep: bool,
+    /// With `background`: its only users are the guests and the owner of a replicated volume.
+    pub volumes: bool,
     /// With `background`: its only users run jobs and read a share group.
     pub batch: bool,
     /// With `background`: nodes write their history, and its only user reads it and restarts a VM.
@@ -276,6 +278,7 @@ impl SimConfig {
             failover: false,
             apps: false,
             sleep: false,
+            volumes: false,
             batch: false,
             history: false,
             queries: false,

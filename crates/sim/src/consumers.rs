@@ -156,7 +156,11 @@ impl World {
             return false;
         };
         let partitions = &core.metadata().partitions;
-        let next = partitions.range(it.group..).next().or_else(|| partitions.iter().next()).map(|(group, _)| *group);
+        let next = partitions
+            .range(it.group..)
+            .chain(partitions.iter())
+            .map(|(group, _)| *group)
+            .find(|group| !group.is_volume());
         it.group = next.unwrap_or_default();
         next.is_some()
     }

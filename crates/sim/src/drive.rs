@@ -138,6 +138,7 @@ impl World {
                     Err(why) => self.fail("disk operations depend on completions", format!("n{node}: {why}")),
                 }
             }
+            Effect::Image { group, token, op } => self.begin_image_op(node, group, token, op),
             Effect::Send { to, channel, mut messages } => {
                 self.sift_for_operator(&mut messages);
                 self.failover_sifts(node, &mut messages);
@@ -199,6 +200,9 @@ impl World {
 
     /// Repairs must not hide damage that the node has done itself.
     fn warned(&mut self, node: NodeIx, what: &str) {
+        if what.contains(" MiB ") && what.contains("volume") {
+            return self.warned_of_blocks(node, what);
+        }
         let damage = ["is built anew", "are lost", "repaired", "has to be rewritten", "no sound copy"]
             .iter()
             .any(|words| what.contains(words));
@@ -341,7 +345,15 @@ impl World {
 
     /// A leader of a new term: in a healthy run every group has one, once.
     fn elected(&mut self, group: GroupId) {
-        let (won, (_, term)) = (self.checks.elections.won(group), self.checks.elections.highest_term());
+        // A volume's replica hands over when its image sticks.
+        if group.is_volume() {
+            return;
+        }
+        let elections = &self.checks.elections;
+        let (won, term) = (
+            elections.won(group),
+            if self.cfg.volumes { elections.term_of(group) } else { elections.highest_term().1 },
+        );
         if self.cfg.faults.0.is_empty() && !self.cfg.rot && !self.cfg.breaks(Seam::LyingDisk) && (won > 1 || term > 2) {
             let what = format!("election number {won} in group {group}, highest term {term}, and nothing is wrong");
             self.fail("no elections in a healthy cluster", what);
@@ -636,6 +648,9 @@ fn show_event(event: &Event) -> String {
             format!("<- disk {} {result}", op.0)
         }
         Event::Peer { from, messages } => format!("<- peer {from}{}", show_messages(messages)),
+        Event::Image { .. } | Event::Request { request: engine::Request::Volume { .. }, .. } => {
+            shorten(format!("<- {event:?}"))
+        }
         other => format!("<- {other:?}"),
     }
 }

@@ -1,7 +1,7 @@
 //! The engines of one simulated process. They are the real cores; their mail takes a random number of turns, and they share the
 //! machine's disk under names of their own.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use base::limits::TICK;
 use base::{GroupId, Mono, NodeId, Now, ReplicaId, SplitMix64};
@@ -10,10 +10,12 @@ use journal::{DiskDone, DiskOp, DiskOpKind, FileId, OpId};
 use metadata::Metadata;
 use multiraft::GroupStatus;
 
-/// Numbers of files, operations and tickets have their engine in four bits from here on, which no core reaches.
+/// Numbers of files, operations and tickets have their engine in five bits from here on, which no core reaches.
 const ENGINE_BITS: u32 = 56;
 /// In parts per million: an engine does not look at its mail in this turn.
 const MAIL_WAITS: u64 = 500_000;
+/// A segment of the engine of volumes has to hold the largest write of a simulated guest.
+const VOLUME_SEGMENT_BYTES_MIN: u64 = 128 << 10;
 
 /// See the module.
 pub struct Process {
@@ -23,6 +25,8 @@ pub struct Process {
     /// When each had its last tick.
     ticked: Vec<Mono>,
     random: SplitMix64,
+    /// Until the engine of volumes starts: its configuration, and the events that tell it which peers are connected.
+    dormant: Option<(CoreConfig, BTreeMap<NodeId, Event>)>,
 }
 
 fn tagged(number: u64, engine: EngineId) -> u64 {
@@ -30,8 +34,8 @@ fn tagged(number: u64, engine: EngineId) -> u64 {
 }
 
 pub(crate) fn untagged(number: u64) -> (u64, EngineId) {
-    let engine = number >> ENGINE_BITS & 0xf;
-    (number & !(0xf << ENGINE_BITS), EngineId(engine as usize))
+    let engine = number >> ENGINE_BITS & 0x1f;
+    (number & !(0x1f << ENGINE_BITS), EngineId(engine as usize))
 }
 
 /// A file of an engine as the disk calls it. Those of groups have one engine anyway.
@@ -94,12 +98,31 @@ impl Process {
     #[must_use]
     pub fn new(config: &CoreConfig, now: Now) -> Process {
         let (engines, seed) = (config.engines, config.seed);
-        let core = |engine: EngineId| {
-            NodeCore::new(CoreConfig { engine, seed: seed.wrapping_add(engine.0 as u64), ..config.clone() }, now)
-        };
-        let mailboxes = vec![VecDeque::new(); engines.count()];
-        let ticked = vec![now.mono; engines.count()];
-        Process { engines, cores: engines.all().map(core).collect(), mailboxes, ticked, random: SplitMix64::new(seed) }
+        let of = |engine: EngineId| CoreConfig { engine, seed: seed.wrapping_add(engine.0 as u64), ..config.clone() };
+        let segment_bytes = config.segment_bytes.max(VOLUME_SEGMENT_BYTES_MIN);
+        Process {
+            engines,
+            cores: engines.all().map(|engine| NodeCore::new(of(engine), now)).collect(),
+            mailboxes: vec![VecDeque::new(); engines.count() + 1],
+            ticked: vec![now.mono; engines.count() + 1],
+            random: SplitMix64::new(seed),
+            dormant: Some((CoreConfig { segment_bytes, ..of(engines.volumes()) }, BTreeMap::new())),
+        }
+    }
+
+    pub fn runs_volumes(&self) -> bool {
+        self.dormant.is_none()
+    }
+
+    fn start_volumes_on_mail(&mut self, now: Now) {
+        if let Some((config, connected)) =
+            self.dormant.take_if(|_| !self.mailboxes[self.engines.volumes().0].is_empty())
+        {
+            let mut core = NodeCore::new(config, now);
+            let mail = self.mailboxes[self.engines.volumes().0].pop_front();
+            connected.into_values().chain(mail).for_each(|event| core.handle(now, event));
+            self.cores.push(core);
+        }
     }
 
     /// Hands an event to the engines that the real node hands it to.
@@ -109,13 +132,19 @@ impl Process {
             *number = own;
             engine
         };
+        match (&mut self.dormant, &event) {
+            (Some((_, connected)), Event::PeerUp { node, .. }) => connected.insert(*node, event.clone()),
+            (Some((_, connected)), Event::PeerDown { node }) => connected.remove(node),
+            _ => None,
+        };
         let engine = match &mut event {
             Event::Tick => return self.tick(now),
             Event::DiskSpace { .. } | Event::PeerUp { .. } | Event::PeerDown { .. } => {
                 return self.cores.iter_mut().for_each(|core| core.handle(now, event.clone()));
             }
-            Event::Peer { from, messages } if self.engines != Engines::ONE => {
-                let shares = self.cores.iter_mut().zip(self.engines.split(std::mem::take(messages)));
+            Event::Peer { from, messages } if self.cores.len() > 1 => {
+                let shares =
+                    self.cores.iter_mut().zip(self.engines.split(std::mem::take(messages), self.dormant.is_none()));
                 for (core, messages) in shares.filter(|(_, messages)| !messages.is_empty()) {
                     core.handle(now, Event::Peer { from: *from, messages });
                 }
@@ -128,6 +157,7 @@ impl Process {
                 }
                 engine
             }
+            Event::Image { .. } => self.engines.volumes(),
             Event::Request { target, request, .. } => self.engines.of_request(*target, request),
             Event::Answered { ticket: number, .. } | Event::Worked(Worked::Cleaned { token: number, .. }) => {
                 untag(number)
@@ -150,7 +180,8 @@ impl Process {
     /// The effects of all engines, without their mail.
     pub fn flush(&mut self, now: Now) -> Vec<Effect> {
         let mut effects = Vec::new();
-        for from in self.engines.all() {
+        self.start_volumes_on_mail(now);
+        for from in (0..self.cores.len()).map(EngineId) {
             let (core, mailbox) = (&mut self.cores[from.0], &mut self.mailboxes[from.0]);
             while !mailbox.is_empty() && !self.random.chance(MAIL_WAITS / mailbox.len() as u64) {
                 mailbox.pop_front().into_iter().for_each(|mail| core.handle(now, mail));
@@ -185,7 +216,8 @@ impl Process {
     }
 
     fn of(&self, group: GroupId) -> &NodeCore {
-        &self.cores[self.engines.of_group(group).0]
+        // An engine that does not have the group answers for one that has not started.
+        self.cores.get(self.engines.of_group(group).0).unwrap_or(&self.cores[0])
     }
 
     pub fn metadata(&self) -> &Metadata {

@@ -328,7 +328,7 @@ impl World {
         if let Some(what) = self.nodes.iter().find_map(foreign_replicas).or_else(|| self.unsettled_group()) {
             return Some(what);
         }
-        if let Some(what) = self.wrong_route() {
+        if let Some(what) = self.wrong_route().or_else(|| self.unsettled_image()) {
             return Some(what);
         }
         let unheard = |it: &SimNode| Some((it.ix, self.unheard_address(it.ix)?));

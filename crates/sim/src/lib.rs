@@ -80,6 +80,7 @@ mod timeline;
 mod trace;
 mod upgrades;
 mod vmhost;
+mod volumes;
 mod watch;
 mod workload;
 mod world;

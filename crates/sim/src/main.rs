@@ -155,6 +155,9 @@ struct WorldArgs {
     /// With --background: its only users visit an app that sleeps and scales, and write to its topic.
     #[arg(long, requires = "background", conflicts_with_all = ["apps", "batch", "history", "queries"])]
     sleep: bool,
+    /// With --background: its only users are the guests and the owner of a replicated volume.
+    #[arg(long, requires = "background", conflicts_with_all = ["apps", "batch", "history", "queries", "sleep"])]
+    volumes: bool,
     /// With --background: its only users run jobs and read a share group.
     #[arg(long, requires = "background", conflicts_with = "apps")]
     batch: bool,
@@ -195,6 +198,7 @@ impl WorldArgs {
             failover,
             apps,
             sleep,
+            volumes,
             batch,
             history,
             queries,
@@ -219,6 +223,7 @@ impl WorldArgs {
             failover,
             apps,
             sleep,
+            volumes,
             batch,
             history,
             queries,

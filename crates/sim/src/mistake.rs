@@ -165,6 +165,17 @@ const OF_FAILOVER: &[Plant] = &[
 const OF_SLEEP: &[Plant] =
     &[Plant::WakeLost, Plant::SilentNodeCountsAsIdle, Plant::SleeperHasNoOffset, Plant::ImagesOfRevisionsNotNeeded];
 
+/// Mistakes that only runs with a replicated volume can show.
+const OF_VOLUMES: &[Plant] = &[
+    Plant::BlocksAnsweredEarly,
+    Plant::LogReleasedBeforeSync,
+    Plant::LateDuplicateWritten,
+    Plant::MixedCopyInstalled,
+    Plant::DiscardNotInTable,
+    Plant::ReplacedAttachmentServed,
+    Plant::BlocksNotVerified,
+];
+
 /// Mistakes that only runs with apps can show.
 const OF_APPS: &[Plant] = &[
     Plant::OldReplicaRetiredEarly,
@@ -261,6 +272,18 @@ impl SimConfig {
                 background: true,
                 batch: true,
                 plant: Some(mistake),
+                ..SimConfig::new(seed)
+            };
+        }
+        if matches!(mistake, Mistake::Code(plant) if OF_VOLUMES.contains(&plant)) {
+            let (plant, clients) = (Some(mistake), Some(0));
+            return SimConfig {
+                seconds: 15,
+                clients,
+                background: true,
+                volumes: true,
+                plant,
+                faults: faults_that_show(mistake),
                 ..SimConfig::new(seed)
             };
         }

@@ -73,6 +73,9 @@ pub struct SimNode {
     /// It is to be shown with the next tick.
     pub unshown: bool,
     pub disk: VirtualDisk,
+    pub images: crate::volumes::Images,
+    /// Some process has started the engine of volumes.
+    has_volume_journal: bool,
     /// A file as it was before it was lost. The node gets it back if it refuses its log.
     pub lost_file: Option<crate::disk::FileCopy>,
     pub host: VmHost,
@@ -183,6 +186,8 @@ impl SimNode {
             shown: Metadata::default(),
             unshown: false,
             disk: VirtualDisk::new(salt(1)),
+            images: Default::default(),
+            has_volume_journal: false,
             lost_file: None,
             host: VmHost::new(salt(2)),
             clock: {
@@ -276,6 +281,7 @@ impl SimNode {
             formation,
             engines,
             engine: EngineId::FIRST,
+            has_volume_journal: self.has_volume_journal,
             incarnation: Incarnation(self.boot),
             seed: hash64(&[seed, 5, self.ix as u64, self.boot]),
             // So small that runs recycle segments, truncate logs and install snapshots.
@@ -330,7 +336,7 @@ impl SimNode {
 
     /// The process is gone, and what it had in memory with it.
     pub fn stop(&mut self) {
-        self.core = None;
+        self.has_volume_journal |= self.core.take().is_some_and(|core| core.runs_volumes());
         self.boot += 1;
         (self.frozen, self.frozen_until) = (false, 0);
         self.inbox.clear();

@@ -8,7 +8,7 @@ use base::simulation::Plant;
 
 use crate::check::Violation;
 use crate::check::background::{
-    alerts, apps, backups, cluster_keys, holders, images, jobs, own_topics, queue, sleep, webhooks,
+    alerts, apps, backups, cluster_keys, holders, images, jobs, own_topics, queue, sleep, volumes, webhooks,
 };
 use crate::config::SimConfig;
 use crate::mistake::Mistake;
@@ -95,6 +95,10 @@ fn own_checker(mistake: Mistake) -> Option<&'static str> {
         Plant::WebhookResumesAtEnd | Plant::WebhookTimeoutCounts => webhooks::IN_ORDER,
         Plant::OldReplicaRetiredEarly | Plant::ReplicaEvicted => apps::AVAILABLE,
         Plant::ReplicaNotDrained => apps::DRAINED,
+        Plant::BlocksAnsweredEarly | Plant::LateDuplicateWritten => volumes::READS,
+        Plant::LogReleasedBeforeSync | Plant::MixedCopyInstalled | Plant::DiscardNotInTable => volumes::EQUAL,
+        Plant::ReplacedAttachmentServed => volumes::FENCED,
+        Plant::BlocksNotVerified => volumes::SOUND,
         Plant::WakeLost => sleep::SERVED,
         Plant::SilentNodeCountsAsIdle => sleep::ONLY_IDLE,
         Plant::SleeperHasNoOffset => sleep::CONSUMED,

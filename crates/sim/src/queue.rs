@@ -28,6 +28,8 @@ pub enum Ev {
     Tick { node: NodeIx, boot: u64 },
     /// A disk operation ends.
     Disk { node: NodeIx, boot: u64, op: OpId },
+    /// An operation on the image of a volume ends.
+    Image { node: NodeIx, boot: u64, group: base::GroupId, token: u64 },
     /// A frame arrives.
     Deliver { from: NodeIx, to: NodeIx, channel: Channel, session: u64, frame: Bytes },
     /// Two nodes try to connect.

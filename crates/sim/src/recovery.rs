@@ -310,7 +310,7 @@ pub(crate) fn hands<'a, 'd>(
             Ok(for_engine(carry_out(&mut disk.borrow_mut(), for_disk(kind, engine))?, engines, engine))
         })
     };
-    engines.all().map(of).collect()
+    engines.all_with_volumes().map(of).collect()
 }
 
 /// Carries out one operation after the other, at once.

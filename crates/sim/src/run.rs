@@ -144,6 +144,7 @@ pub fn replay_command(cfg: &SimConfig) -> String {
         failover,
         apps,
         sleep,
+        volumes,
         batch,
         history,
         queries,
@@ -180,6 +181,9 @@ pub fn replay_command(cfg: &SimConfig) -> String {
     }
     if *batch {
         command += " --batch";
+    }
+    if *volumes {
+        command += " --volumes";
     }
     if *sleep {
         command += " --sleep";

@@ -221,6 +221,7 @@ impl World {
         match event {
             Ev::Wake { node, boot } => self.wake(node, boot),
             Ev::Tick { node, boot } => self.tick(node, boot),
+            Ev::Image { node, boot, group, token } => self.end_image_op(node, boot, group, token),
             Ev::Disk { node, boot, op } => self.disk_done(node, boot, op),
             Ev::Deliver { from, to, channel, session, frame } => self.deliver(from, to, channel, session, &frame),
             Ev::Dial { low, high } => self.dial(low, high),
@@ -425,6 +426,7 @@ impl World {
     fn stop_process(&mut self, node: NodeIx, ending: Ending) {
         let it = &mut self.nodes[node];
         it.stop();
+        it.images.lose_process(matches!(ending, Ending::PowerLoss), &mut self.random);
         match ending {
             Ending::Kill { holds_writes_back } => it.disk.lose_process(holds_writes_back),
             Ending::PowerLoss => {

@@ -72,6 +72,32 @@ fn jobs_and_queues_survive_faults() {
     }
 }
 
+fn with_volumes(seed: u64) -> SimConfig {
+    SimConfig { seconds: 20, volumes: true, clients: Some(0), ..config(seed) }
+}
+
+#[test]
+fn volumes_keep_their_blocks_under_faults() {
+    let stats = check(&with_volumes(65_000), 8);
+    for what in [
+        "reads of volumes compared",
+        "snapshots compared",
+        "volumes restored",
+        "volumes made local or moved",
+        "blocks repaired",
+    ] {
+        assert!(stats.background.contains_key(what), "no {what}:\n{stats}");
+    }
+}
+
+/// Without other faults, an election in any other group is a violation.
+#[test]
+fn a_stuck_full_or_rotten_image_causes_no_election_and_no_loss() {
+    let stats = check(&SimConfig { faults: FaultSet::none(), ..with_volumes(65_100) }, 4).to_string();
+    assert!(["stuck-image", "full-image", "rotten-image"].iter().all(|fault| stats.contains(fault)), "{stats}");
+    assert!(!stats.contains("blocks lost"), "{stats}");
+}
+
 fn with_history(seed: u64) -> SimConfig {
     SimConfig { history: true, clients: Some(0), ..config(seed) }
 }
@@ -115,6 +141,9 @@ fn background_work_survives_every_fault_and_every_command_is_used() {
     stats.add(&check(&with_jobs(57_000), 60));
     stats.add(&check(&with_history(59_000), 30));
     stats.add(&check(&with_queries(61_000), 30));
+    for nodes in [3, 5] {
+        stats.add(&check(&SimConfig { nodes, ..with_volumes(66_000) }, 60));
+    }
     for nodes in [1, 5] {
         stats.add(&check(&SimConfig { nodes, ..config(52_000) }, 10));
     }

@@ -202,7 +202,11 @@ impl Delivery {
         let Some((_, split)) = self.others.get() else {
             return inbox(&self.first).send(Incoming::Peer { from, channel, messages }, bytes).await;
         };
-        let shares = self.engines().map(inbox).zip(split(messages)).filter(|(_, messages)| !messages.is_empty());
+        let shares = match <[_; 1]>::try_from(split(messages)) {
+            Ok([messages]) => return inbox(&self.first).send(Incoming::Peer { from, channel, messages }, bytes).await,
+            Err(shares) => shares,
+        };
+        let shares = self.engines().map(inbox).zip(shares).filter(|(_, messages)| !messages.is_empty());
         send_all(shares.map(|(inbox, messages)| (inbox, Incoming::Peer { from, channel, messages })).collect(), bytes)
             .await
     }

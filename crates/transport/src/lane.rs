@@ -242,6 +242,7 @@ pub fn approximate_bytes(message: &PeerMessage) -> usize {
         PeerMessage::CheckpointPull(_) | PeerMessage::RecordsPull(_) | PeerMessage::EntryPull(_) => 0,
         PeerMessage::EntryCopy(copy) => copy.entry.as_ref().map_or(0, |entry| 32 + entry.data.len()),
         PeerMessage::RecordsPart(part) => part.batches.iter().map(|batch| 32 + batch.data.len()).sum(),
+        PeerMessage::Volume { body, .. } => body.len(),
         PeerMessage::CheckpointChunk(chunk) => chunk.data.len(),
         PeerMessage::Members(news) => {
             let bytes = |member: &wire::Member| {

@@ -78,6 +78,7 @@ async fn try_adopt(host: &Host, mut record: Record) -> io::Result<Found> {
     match connected {
         Ok(connections) => {
             record.process = Some(process.identity.clone());
+            host.volumes.exports.serve(&directory, &record.exports);
             let name = record.hypervisor.clone();
             Ok(Found::Alive(Box::new(Running::new(host, record, name, true, process, connections))))
         }

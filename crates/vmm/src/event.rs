@@ -29,6 +29,8 @@ pub struct StartVm {
     pub cluster_version: base::ClusterVersion,
     /// It continues from its suspension, and so is no clone of another VM.
     pub is_resumed: bool,
+    /// Those of its volumes that are replicated.
+    pub volumes: Vec<compute::VolumeGrant>,
 }
 
 /// One thing that happened to one VM. Events of a VM come in the order in which they happened.

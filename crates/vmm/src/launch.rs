@@ -146,6 +146,7 @@ pub(crate) async fn launch(host: &Host, spec: &StartVm, progress: Progress) -> R
     };
     let mut record = Record::new(spec.id, &spec.name, spec.epoch, spec.incarnation);
     record.live = true;
+    record.exports = spec.volumes.iter().map(disks::Export::from).collect();
     record.hypervisor = qemu::KIND.to_owned();
     let log = OpenOptions::new().create(true).append(true).open(directory.join(LOG_FILE));
     let log = log.map_err(LaunchError::io("open the log"))?;
@@ -241,6 +242,7 @@ impl Launch<'_> {
                 plain_names: options.conventions.is_some(),
             },
             user: guest.user,
+            exports: self.record.exports.len(),
             huge_pages: options.template().is_none(),
         };
         let pid = shim.run(&plan).await?;
@@ -250,7 +252,8 @@ impl Launch<'_> {
         process.shim = Some(Box::new(self.shim.take().expect("it was stored above")));
 
         confinement::prefer_as_oom_victim(pid);
-        let volumes = guest.disks.iter().filter(|disk| disk.volume.is_some()).map(|disk| disk.path.as_path());
+        let volumes =
+            guest.disks.iter().filter(|disk| disk.volume.is_some() && !disk.is_export).map(|disk| disk.path.as_path());
         let mut confinement = cgroup::limit(cgroup, pid, self.spec, &volumes.chain([directory]).collect::<Vec<_>>());
         confinement.push(Restriction::new("user", user.map(|id| format!("id {id}"))));
         confinement.push(confinement::sandbox(&self.hypervisor));
@@ -265,6 +268,7 @@ impl Launch<'_> {
         self.record.process = Some(process.identity.clone());
         self.record.write(directory).map_err(LaunchError::io("write the record"))?;
         let explain = |failure| explain(&self.hypervisor, failure, directory);
+        host.volumes.exports.serve(directory, &self.record.exports);
         let connections = connect(directory, process).await.map_err(explain)?;
         if let Some(saved) = saved {
             saved.load(directory).await.map_err(explain)?;

@@ -52,7 +52,7 @@ mod write_out;
 
 pub use confinement::{Confinement, Restriction};
 pub use detect::{DetectError, find_hypervisor, missing_disk_tools};
-pub use disks::{CopyProgress, IncomingVolume};
+pub use disks::{CopyProgress, IncomingVolume, VolumeServer};
 pub use error::VmmError;
 pub use event::{Accelerator, AdoptedVm, ExitReason, Hypervisor, StartVm, VmEvent, VmEventKind};
 pub use guest::{Guest, SecretSource, Terminal};

@@ -36,6 +36,9 @@ pub(crate) struct Record {
     /// Of a VM with options. Known before the hypervisor is spawned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) shim: Option<ShimRecord>,
+    /// Its replicated volumes, in the order of their sockets.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) exports: Vec<crate::disks::Export>,
 }
 
 impl Record {
@@ -50,6 +53,7 @@ impl Record {
             hypervisor: String::new(),
             process: None,
             shim: None,
+            exports: Vec::new(),
         }
     }
 

@@ -66,7 +66,7 @@ pub(crate) fn allow_huge_pages(command: &mut Command, allow: bool) {
 /// Gives the child `fd` as descriptor `number`, which is below 10 and in use in this process.
 pub(crate) fn inherit(command: &mut Command, fd: impl AsFd, number: RawFd) -> io::Result<()> {
     // Moved out of the way of other descriptors that the child inherits.
-    let fd = rustix::io::fcntl_dupfd_cloexec(fd, 10)?;
+    let fd = rustix::io::fcntl_dupfd_cloexec(fd, 32)?;
     // SAFETY: between fork and exec the closure makes one async-signal-safe call and does not allocate. Whatever had
     // that number is not used in the child before exec.
     unsafe { command.pre_exec(move || check(libc::dup2(fd.as_raw_fd(), number))) };

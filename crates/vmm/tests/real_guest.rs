@@ -168,6 +168,7 @@ fn spec(epoch: u64, incarnation: u64) -> StartVm {
         lease: compute::VmLease::Unlimited,
         cluster_version: base::ClusterVersion::NEWEST,
         is_resumed: false,
+        volumes: Vec::new(),
     }
 }
 

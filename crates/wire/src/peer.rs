@@ -59,6 +59,14 @@ pub enum PeerMessage {
     EntryPull(#[n(0)] EntryPull),
     #[n(10)]
     EntryCopy(#[n(0)] EntryCopy),
+    /// A `volume::Message` between two replicas of a volume.
+    #[n(11)]
+    Volume {
+        #[n(0)]
+        group: GroupId,
+        #[cbor(n(1), with = "crate::blob")]
+        body: Bytes,
+    },
 }
 
 impl PeerMessage {
@@ -98,7 +106,7 @@ impl PeerMessage {
             | PeerMessage::CheckpointChunk(_)
             | PeerMessage::Members(_) => ClusterVersion::V1,
             PeerMessage::RecordsPull(_) | PeerMessage::RecordsPart(_) => ClusterVersion::V3,
-            PeerMessage::EntryPull(_) | PeerMessage::EntryCopy(_) => ClusterVersion::V5,
+            PeerMessage::EntryPull(_) | PeerMessage::EntryCopy(_) | PeerMessage::Volume { .. } => ClusterVersion::V5,
         }
     }
 }

@@ -127,6 +127,7 @@ fn messages() -> Vec<PeerMessage> {
             last: true,
             first_offset: 3,
         }),
+        PeerMessage::Volume { group: GroupId::of_volume(7), body: Bytes::from_static(b"pull") },
         PeerMessage::EntryPull(damaged),
         PeerMessage::EntryCopy(wire::EntryCopy {
             pull: damaged,

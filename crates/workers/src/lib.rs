@@ -66,6 +66,7 @@ pub use self::offsets_topic::coordinated_groups;
 use self::ports::Ports;
 pub use self::scaling::clients::AppClients;
 pub use self::services::{Services, Stream};
+pub use self::volumes::client::VolumeClient;
 
 /// The workers of one node.
 pub struct Workers {
@@ -102,6 +103,7 @@ impl Workers {
             ("vms/consoles", consoles::run(context.clone(), console_queue).boxed()),
             ("vms/images", images.clone().run().boxed()),
             ("vms/volumes", volumes::run(context.clone(), ports.volumes.clone()).boxed()),
+            ("vms/volume-copies", volumes::copies::run(services.clone(), ports.clone()).boxed()),
             ("webhooks", webhooks::run(context.clone(), ports.clone()).boxed()),
             ("history", usage::Usage::serve(services, ports.gauges.clone()).run().boxed()),
         ];

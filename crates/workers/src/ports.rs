@@ -107,11 +107,18 @@ pub trait Files: Send + Sync {
     async fn is_image_sound(&self, digest: String) -> Result<bool>;
     async fn remove_image(&self, digest: String) -> Result<()>;
     async fn open_image(&self, image: ImageRef) -> Result<Box<dyn OutgoingFile>>;
-    async fn open_snapshot(&self, volume: u64, snapshot: u64) -> Result<Box<dyn OutgoingFile>>;
+    /// Without a snapshot, it waits until no guest has the volume open.
+    async fn open_volume(&self, volume: u64, snapshot: Option<u64>) -> Result<Box<dyn OutgoingFile>>;
     /// Fails unless the disk has room for `data_bytes`. Finishing the file checks its digest.
     async fn create_image(&self, image: ImageRef, data_bytes: u64) -> Result<Box<dyn IncomingFile>>;
     /// Fails unless the disk has room for `data_bytes`.
-    async fn create_volume(&self, id: u64, bytes: u64, data_bytes: u64) -> Result<Box<dyn IncomingFile>>;
+    async fn create_volume(
+        &self,
+        id: u64,
+        snapshot: Option<u64>,
+        bytes: u64,
+        data_bytes: u64,
+    ) -> Result<Box<dyn IncomingFile>>;
 }
 
 /// Blocks begin at multiples of this size, so that unchanged blocks become the same chunks in the next backup.
@@ -146,6 +153,13 @@ pub trait Volumes: Send + Sync {
     async fn change(&self, work: VolumeWork) -> Result<()>;
     /// The path of each volume that has files here, by id.
     fn list(&self) -> BTreeMap<u64, String>;
+    /// A nameless file with an empty file system, for the volume with this id.
+    async fn format(&self, id: u64, bytes: u64) -> Result<Box<dyn OutgoingFile>>;
+    /// Freezes or thaws the file system of the work's source, if a guest on this host writes to it and cooperates.
+    async fn set_frozen(&self, work: &VolumeWork, is_frozen: bool);
+    /// Shows such a guest that its replicated volume has grown.
+    async fn announce_size(&self, work: &VolumeWork, bytes: u64);
+    fn note_progress(&self, task: u64, done: u64, total: u64);
 }
 
 /// Makes connections to Erlang clusters.

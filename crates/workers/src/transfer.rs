@@ -46,6 +46,9 @@ pub(crate) enum Source {
     /// The host checks the file's digest before it sends anything.
     #[n(1)]
     Image(#[n(0)] Box<ImageRef>),
+    /// A local volume that no guest uses. Since cluster version 5.
+    #[n(2)]
+    Volume(#[n(0)] u64),
 }
 
 /// A file to be written.
@@ -222,7 +225,8 @@ struct FileHost {
 impl FileHost {
     async fn send(self: Arc<Self>, mut stream: Stream) -> io::Result<()> {
         let opened = match wire::decode(&read_frame(&mut stream).await?).map_err(io::Error::other)? {
-            Source::Snapshot { volume, snapshot } => self.files.open_snapshot(volume, snapshot).await,
+            Source::Snapshot { volume, snapshot } => self.files.open_volume(volume, Some(snapshot)).await,
+            Source::Volume(volume) => self.files.open_volume(volume, None).await,
             Source::Image(image) => self.open_sound_image(*image).await,
         };
         write_answer(&mut stream, opened.as_ref().map(|file| file.length()).map_err(Failure::clone)).await?;
@@ -265,7 +269,7 @@ impl FileHost {
                 if !metadata.restoring().is_some_and(|staged| staged.volumes.iter().any(|volume| volume.id == id)) {
                     return Err(Failure::new(ErrorCode::StaleEpoch, "the cluster has given up this restore"));
                 }
-                self.files.create_volume(id, bytes, data_bytes).await?
+                self.files.create_volume(id, None, bytes, data_bytes).await?
             }
             // The request does not say how much of the image is data.
             Destination::Image(image) => self.files.create_image(image, 0).await?,

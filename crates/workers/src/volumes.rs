@@ -1,6 +1,10 @@
-//! Carries out the tasks of the volumes on this host.
+//! Carries out the tasks of the local volumes on this host. Those that involve replicas or a second node are [`copies`].
 //!
 //! Files are touched only for a task that is pending in the leader's state. Nothing follows from what the state lacks.
+
+pub(crate) mod client;
+pub(crate) mod copies;
+pub(crate) mod mirror;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,7 +38,9 @@ pub(crate) async fn run(context: Context, volumes: Arc<dyn Volumes>) {
     worker.report_unknown().await;
     // A change of files must not be dropped halfway, so an assignment only puts it into a queue.
     let (queue, queued) = mpsc::channel(VOLUMES_MAX);
-    let own_task = |volume: &VolumeRecord| Some(volume.task.as_ref()?.id).filter(|_| volume.node == context.me());
+    let own_task = |volume: &VolumeRecord| {
+        Some(volume.task.as_ref()?.id).filter(|_| volume.local_node() == Some(context.me()) && !volume.is_converting())
+    };
     let enqueue = |name, task, _| {
         let mut queue = queue.clone();
         async move { drop(queue.send((name, task)).await) }

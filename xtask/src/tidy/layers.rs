@@ -20,6 +20,8 @@ pub const LAYERS: &[(&str, u8)] = &[
     ("linear", 1),
     ("dialling", 1),
     ("coordinator", 1),
+    ("nbd", 1),
+    ("volume", 2),
     ("stream", 2),
     ("compute", 2),
     ("guest-protocol", 2),

@@ -357,6 +357,20 @@ super::table! {
             "The offsets of a deleted topic stay in __consumer_offsets.",
         OnlyNewestKeyShared "only-newest-key-shared"
             "A member gets only the newest of the cluster's keys.",
+        BlocksAnsweredEarly "blocks-answered-early"
+            "A write to a volume is answered when it is proposed.",
+        LogReleasedBeforeSync "log-released-before-sync"
+            "A volume's log is released before its image is synced.",
+        LateDuplicateWritten "late-duplicate-written"
+            "A write to a volume that arrives twice is applied twice.",
+        MixedCopyInstalled "mixed-copy-installed"
+            "A replica of a volume counts as caught up before its last extent has arrived.",
+        DiscardNotInTable "discard-not-in-table"
+            "A discard does not mark its extent as changed.",
+        ReplacedAttachmentServed "replaced-attachment-served"
+            "A guest can use a volume that a later one has attached.",
+        BlocksNotVerified "blocks-not-verified"
+            "The checksum of a volume's block is not compared.",
     }
 }
 

@@ -53,6 +53,20 @@ pub(crate) fn to_space(view: &View<'_>) -> Vec<Action> {
     view.led().filter_map(successor).collect()
 }
 
+/// A volume whose image takes no writes here is led elsewhere. Replicas with the same trouble decline, so they are tried in turn.
+pub(crate) fn of_troubled_volumes(view: &View<'_>) -> Vec<Action> {
+    let turn = view.now.mono.since(base::Mono(0)).0 / view.config.election_timeout.0;
+    let successor = |(&group, replica): (&GroupId, &crate::replicas::Group)| {
+        // A transfer blocks proposals, such as those that replace this replica. So two of three turns are left out.
+        replica.as_volume().filter(|_| replica.active && turn.is_multiple_of(3))?.replica.trouble()?;
+        let status = view.raft.status(group)?;
+        let voters = &status.membership.voters;
+        let able: Vec<_> = voters.iter().filter_map(|voter| furthest_voter(&status, |it| it == voter)).collect();
+        Some(Action::TransferLeader { group, to: able[(turn as usize / 3).checked_rem(able.len())?] })
+    };
+    view.groups.range(GroupId::of_volume(0)..).filter_map(successor).collect()
+}
+
 /// The voter among those that `fits` that has most of the log, of a group that this node leads.
 pub(super) fn furthest_voter(status: &GroupStatus, fits: impl Fn(&ReplicaId) -> bool) -> Option<ReplicaId> {
     let voters = &status.membership.voters;

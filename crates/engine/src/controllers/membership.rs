@@ -269,7 +269,7 @@ impl MembershipControl {
 
     /// [`CAUGHT_UP_ENTRIES`] can be 64 MiB. A voter would get them unthrottled, and a reassignment would end without them.
     fn milestone(&mut self, view: &View<'_>, partition: &PartitionRecord) -> u64 {
-        if partition.assignment.is_none() && view.metadata.broker_settings.is_empty() {
+        if !partition.group.is_volume() && partition.assignment.is_none() && view.metadata.broker_settings.is_empty() {
             return 0;
         }
         let commit = view.raft.indexes(partition.group).map_or(0, |indexes| indexes.commit);

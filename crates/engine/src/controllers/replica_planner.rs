@@ -112,7 +112,9 @@ fn is_plainly_complete(tables: &Metadata, partition: &PartitionRecord) -> bool {
             None => return false,
         }
     }
-    partition.assignment.is_none() && domains.len() == tables.replica_target(partition)
+    // A volume's replicas also leave a node that drains.
+    let stays = !partition.group.is_volume() || partition.replicas.iter().all(|it| tables.takes_replicas(it.node));
+    stays && partition.assignment.is_none() && domains.len() == tables.replica_target(partition)
 }
 
 /// The replicas that one plan adds.

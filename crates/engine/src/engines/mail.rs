@@ -70,6 +70,8 @@ pub(crate) struct Siblings {
     /// Requests that other engines carry out for the first.
     delegated: BTreeMap<u64, (Origin, Gathering)>,
     next_id: u64,
+    /// The engine of volumes has been started.
+    runs_volumes: bool,
     /// Engines whose disk is full, or that cannot lead for another reason.
     unfit: BTreeMap<EngineId, bool>,
 }
@@ -111,7 +113,10 @@ impl NodeCore {
             Letter::Leaders(changed) => changed.into_iter().for_each(|info| self.hear_of_leader(info)),
             Letter::Removed(group) => self.hear_of_removal(group),
             Letter::Gossip(gossip) => {
-                self.siblings.unfit.insert(from, gossip.disk_full == Some(true));
+                // A guest that overloads its volume must not cost topics and keys their majority.
+                self.siblings
+                    .unfit
+                    .insert(from, gossip.disk_full == Some(true) && from != self.config.engines.volumes());
                 if let Some(lagging) = gossip.lagging {
                     self.controllers.lag.on_engine_report(from, lagging);
                 }
@@ -120,6 +125,12 @@ impl NodeCore {
                 }
             }
         }
+    }
+
+    /// The running engines for which this one speaks.
+    fn other_engines(&self) -> Vec<EngineId> {
+        let volumes = self.siblings.runs_volumes.then(|| self.config.engines.volumes());
+        self.config.engines.all().skip(1).chain(volumes).filter(|_| self.is_first()).collect()
     }
 
     // ---- Tables ----
@@ -131,7 +142,11 @@ impl NodeCore {
         let changed = std::mem::take(&mut siblings.changed) || siblings.standing != standing || siblings.told.is_none();
         if changed || std::mem::take(&mut siblings.keys_due) && siblings.told != Some(applied) {
             (siblings.standing, siblings.told) = (standing, Some(applied));
-            for engine in self.config.engines.all().skip(1) {
+            let mut volumes = self.replicas.metadata.partitions.range(GroupId::of_volume(0)..);
+            siblings.runs_volumes = siblings.runs_volumes
+                || self.config.has_volume_journal
+                || changed && volumes.any(|(_, record)| record.replica_on(self.config.me.node).is_some());
+            for engine in self.other_engines() {
                 self.mail(engine, Letter::Tables { metadata: self.replicas.metadata.clone(), standing, changed });
             }
         }
@@ -164,12 +179,13 @@ impl NodeCore {
     /// The other engine that has to carry a request out.
     pub(crate) fn engine_elsewhere(&self, request: &Request) -> Option<EngineId> {
         let engine = self.config.engines.of_group(request.group()?);
-        (self.is_first() && engine != EngineId::FIRST).then_some(engine)
+        let runs = engine != self.config.engines.volumes() || self.siblings.runs_volumes;
+        (self.is_first() && engine != EngineId::FIRST && runs).then_some(engine)
     }
 
     /// Answers for the whole node, with this engine's reply and those of the others.
     pub(crate) fn answer_for_all(&mut self, origin: Origin, request: &Request, own: Reply) {
-        let others: Vec<_> = self.config.engines.all().skip(1).filter(|_| self.is_first()).collect();
+        let others = self.other_engines();
         match others.is_empty() {
             true => self.answer(origin, Ok(own)),
             false => self.ask_engines(origin, &others, request, Some(own)),

@@ -2,6 +2,9 @@
 //!
 //! Every group belongs to one engine. The first has `__meta`, and does everything that concerns the node as a whole; the others
 //! hold partitions only. What is for a partition goes straight to its engine ([`Engines`]); the rest is [`Mail`].
+//!
+//! One further engine holds all volumes, whose writes would otherwise break up the dense runs of partitions. It starts with its
+//! first mail, so a node without replicated volumes does not pay for it.
 
 mod gathering;
 mod mail;
@@ -51,9 +54,22 @@ impl Engines {
         (0..self.0).map(EngineId)
     }
 
+    /// The engine of volumes, which [`Engines::count`] and [`Engines::all`] leave out.
+    #[must_use]
+    pub fn volumes(self) -> EngineId {
+        EngineId(self.0)
+    }
+
+    pub fn all_with_volumes(self) -> impl Iterator<Item = EngineId> {
+        (0..=self.0).map(EngineId)
+    }
+
     /// The engine of a group. Stored data depends on this: it must never change.
     #[must_use]
     pub fn of_group(self, group: GroupId) -> EngineId {
+        if group.is_volume() {
+            return self.volumes();
+        }
         let fraction = group.0.wrapping_mul(GOLDEN) >> 32;
         EngineId(((fraction * self.0 as u64) >> 32) as usize)
     }
@@ -66,11 +82,14 @@ impl Engines {
 
     /// What each engine gets of a peer's messages, in their order.
     #[must_use]
-    pub fn split(self, messages: Vec<PeerMessage>) -> Vec<Vec<PeerMessage>> {
-        let mut shares = vec![Vec::new(); self.0];
+    pub fn split(self, messages: Vec<PeerMessage>, runs_volumes: bool) -> Vec<Vec<PeerMessage>> {
+        if self == Engines::ONE && !runs_volumes {
+            return vec![messages];
+        }
+        let mut shares = vec![Vec::new(); self.0 + usize::from(runs_volumes)];
         for message in messages {
             let group = match &message {
-                PeerMessage::Raft { group, .. } => *group,
+                PeerMessage::Raft { group, .. } | PeerMessage::Volume { group, .. } => *group,
                 PeerMessage::CheckpointPull(pull) => pull.group,
                 PeerMessage::CheckpointChunk(chunk) => chunk.group,
                 PeerMessage::RecordsPull(pull) => pull.group,
@@ -83,7 +102,9 @@ impl Engines {
                     GroupId::META
                 }
             };
-            shares[self.of_group(group).0].push(message);
+            if let Some(share) = shares.get_mut(self.of_group(group).0) {
+                share.push(message);
+            }
         }
         shares
     }
@@ -102,6 +123,7 @@ impl Request {
             | Request::Groups { group, .. }
             | Request::Transactions { group, .. }
             | Request::EndTransaction { group, .. }
+            | Request::Volume { group, .. }
             | Request::Producers { group } => Some(*group),
             Request::Command(_)
             | Request::Barrier
@@ -148,7 +170,7 @@ mod tests {
     fn all_engines_hear_gossip_and_one_hears_anything_else() {
         let pull = |group| PeerMessage::CheckpointPull(CheckpointPull { group: GroupId(group), index: 1, offset: 0 });
         let (gossip, members) = (PeerMessage::Gossip(Gossip::default()), PeerMessage::Members(Members::default()));
-        let shares = engines(2).split(vec![pull(3), gossip.clone(), pull(2), members.clone(), pull(1)]);
+        let shares = engines(2).split(vec![pull(3), gossip.clone(), pull(2), members.clone(), pull(1)], false);
         assert_eq!(shares, [vec![gossip.clone(), pull(2), members], vec![pull(3), gossip, pull(1)]]);
     }
 }

@@ -202,7 +202,7 @@ impl NodeCore {
     pub(crate) fn is_deleted(&self, group: GroupId) -> bool {
         let metadata = &self.replicas.metadata;
         group != GroupId::META
-            && group.0 <= metadata.groups_given_out()
+            && group.serial() <= metadata.groups_given_out()
             && !metadata.partitions.contains_key(&group)
             && !self.replicas.groups.contains_key(&group)
     }

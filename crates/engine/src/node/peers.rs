@@ -45,6 +45,9 @@ impl NodeCore {
                 PeerMessage::EntryCopy(copy) => {
                     self.with_replicas(|replicas, now| replicas.on_entry_copy(from, copy, now))
                 }
+                PeerMessage::Volume { group, body } => {
+                    self.with_replicas(|replicas, _| replicas.on_volume_message(from, group, &body))
+                }
                 PeerMessage::Members(members) => self.on_members(members),
             }
         }

@@ -52,7 +52,7 @@ pub fn contents(segment_bytes: u64, hands: Vec<Hands<'_>>) -> Result<Contents, O
     for found in groups {
         let (journal, mut entry_bytes) = (journals.of(found.group), 0);
         let record = state.as_ref().and_then(|state| state.partitions.get(&found.group));
-        let read = match record {
+        let read = match record.filter(|_| !found.group.is_volume()) {
             Some(record) => read_partition(record, &found, journal, |batch| entry_bytes += batch.bytes as u64)
                 .map(|remains| Some((remains.first_offset, remains.next_offset))),
             None => each_entry(&found, journal, |entry| {

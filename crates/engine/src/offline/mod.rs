@@ -1,7 +1,7 @@
 //! The journal of a node that does not run: what is in it, and how a survivor of a lost majority goes on with it.
 //!
 //! The caller carries out each disk operation before the next one is given out. If it carries out nothing but lists and
-//! reads, nothing is changed. It has [`Hands`] for the journal of each engine, in their order.
+//! reads, nothing is changed. It has [`Hands`] for the journal of each engine, in their order, and last for that of volumes.
 
 mod contents;
 mod recover;

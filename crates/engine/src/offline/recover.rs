@@ -6,7 +6,6 @@
 
 use base::simulation::{Mark, mark, mark_if};
 use base::{GroupId, RecoveryId, ReplicaId, Wall};
-use bytes::Bytes;
 use journal::{Checkpoint, GroupAppend};
 use metadata::{Metadata, Survival};
 use wire::{Entry, EntryKind, HardState, Membership, MembershipChange, MembershipOp, MembershipStep, SnapshotMeta};
@@ -34,6 +33,9 @@ pub fn recover(
     let mut new = Journals::open(segment_bytes, new)?;
     if !new.groups().is_empty() {
         return Err(OfflineError::NotEmpty);
+    }
+    if kept.iter().any(|group| group.is_volume()) {
+        new.create_for_volumes()?;
     }
     mark(Mark::ClusterRecovered);
     mark_if(Mark::RecoveredBeyondCommit, || survivor.meta.last_index > survivor.meta.commit);
@@ -74,8 +76,8 @@ fn write_partition(
     let begins = remains.begins.clone();
     let first = hard_state(remains.end.term, replica, begins.index);
     let compacted = new.copy_compacted(old, group, replica)?;
-    let state = match remains.origin.is_empty() {
-        true => Bytes::new(),
+    let state = match remains.origin.is_empty() || group.is_volume() {
+        true => remains.origin.clone(),
         false => checkpoint_from(&remains.origin, &compacted).map_err(|why| OfflineError::group(group, why))?,
     };
     new.checkpoint(Checkpoint::install(group, replica, begins.clone(), state, Some(first)))?;

@@ -14,7 +14,7 @@ use super::salvage::UNKNOWN_REPLICA;
 use super::sync_journal::{Journals, SyncJournal};
 use crate::controllers::outbox::producer_id;
 use crate::errors::EntryError;
-use crate::replicas::partition_from;
+use crate::replicas::{SavedVolume, partition_from};
 
 /// How far a replica's log goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -68,7 +68,7 @@ pub struct Survivor {
     pub meta: LogEnd,
     /// Of `__meta`.
     pub membership: Membership,
-    /// The partitions of which it has a replica with its data.
+    /// The partitions and volumes of which it has a replica. The caller removes each volume whose image is ahead of its log.
     pub partitions: BTreeMap<GroupId, Remains>,
     /// The last event of the outbox in its replica of the topic of events.
     pub published: u64,
@@ -108,7 +108,7 @@ pub(super) fn read(node: NodeId, journals: &mut Journals<'_>) -> Result<Survivor
         partitions: BTreeMap::new(),
         published: 0,
         has_lost_wal: journals.has_lost_wal(),
-        unnamed: groups.keys().filter(|group| group.0 > metadata.groups_given_out()).count(),
+        unnamed: groups.keys().filter(|group| group.serial() > metadata.groups_given_out()).count(),
         metadata,
     };
     for record in survivor.metadata.partitions.clone().values() {
@@ -121,6 +121,12 @@ pub(super) fn read(node: NodeId, journals: &mut Journals<'_>) -> Result<Survivor
             .find(mine)
             .is_none_or(|mine| ![mine.replica, UNKNOWN_REPLICA].contains(&found.replica))
         {
+            continue;
+        }
+        if record.group.is_volume() {
+            survivor
+                .partitions
+                .extend(read_volume(found, journals.of(record.group))?.map(|remains| (record.group, remains)));
             continue;
         }
         let mut published = 0;
@@ -191,6 +197,37 @@ pub(super) fn read_meta(
         None => Ok((metadata, membership)),
         Some(reason) => Err(OfflineError::Newer(reason)),
     }
+}
+
+/// `None` if the replica never had the volume's whole first content, or lacks the log that repairs torn blocks.
+fn read_volume(found: &RecoveredGroup, journal: &mut SyncJournal<'_>) -> Result<Option<Remains>, OfflineError> {
+    if journal.has_lost_wal {
+        return Ok(None);
+    }
+    let origin = Bytes::from(journal.read_checkpoint(found.group, found.checkpoint_bytes)?);
+    let saved = if origin.is_empty() { Ok(SavedVolume::default()) } else { wire::decode(&origin) };
+    let mut state = saved.map_err(|why| OfflineError::group(found.group, why))?.state;
+    let mut membership = found.checkpoint.membership.clone();
+    each_entry(found, journal, |entry| {
+        match entry.kind {
+            EntryKind::Membership => change_members(&mut membership, entry)?,
+            EntryKind::Command => drop(state.apply(entry.index, &entry.data)),
+            EntryKind::Noop | EntryKind::Batch => {}
+        }
+        Ok(())
+    })?;
+    let voter = membership.voters.contains(&found.replica) || membership.voters_outgoing.contains(&found.replica);
+    let (end, begins) = (LogEnd::of(found), found.checkpoint.clone());
+    Ok(state.is_sealed.then_some(Remains {
+        end,
+        first_offset: 0,
+        next_offset: 0,
+        voter,
+        membership,
+        begins,
+        log_offset: 0,
+        origin,
+    }))
 }
 
 pub(super) fn read_partition(

@@ -37,6 +37,13 @@ impl<'a> Journals<'a> {
         Journals::open_each(segment_bytes, hands, SyncJournal::open_remains)
     }
 
+    /// Creates the journal of volumes, which must be unused.
+    pub fn create_for_volumes(&mut self) -> Result<(), OfflineError> {
+        let journal = &mut self.all[self.engines.volumes().0];
+        journal.journal.start();
+        journal.run().map(drop)
+    }
+
     pub fn has_lost_wal(&self) -> bool {
         self.all.iter().any(|journal| journal.has_lost_wal)
     }
@@ -46,8 +53,13 @@ impl<'a> Journals<'a> {
         hands: Vec<Hands<'a>>,
         open: fn(SyncJournal<'a>) -> Result<SyncJournal<'a>, OfflineError>,
     ) -> Result<Journals<'a>, OfflineError> {
-        let engines = Engines::new(hands.len()).expect("there are hands for each engine");
-        let all = hands.into_iter().map(|hands| open(SyncJournal::new(segment_bytes, hands)));
+        let engines = Engines::new(hands.len() - 1).expect("there are hands for each engine");
+        let all = engines.all_with_volumes().zip(hands).map(|(engine, hands)| {
+            let mut journal = SyncJournal::new(segment_bytes, hands);
+            let is_unused =
+                engine == engines.volumes() && journal.carry_out(DiskOpKind::List) == Ok(DiskDone::Listed(Vec::new()));
+            if is_unused { Ok(journal) } else { open(journal) }
+        });
         Ok(Journals { engines, all: all.collect::<Result<_, _>>()? })
     }
 
@@ -76,7 +88,7 @@ pub(super) struct SyncJournal<'a> {
     origins: BTreeMap<GroupId, Bytes>,
     write_batch: u64,
     /// The journal has not been started, and only checkpoint files and the archive are read.
-    has_lost_wal: bool,
+    pub has_lost_wal: bool,
     /// The file from which records were read last.
     last_read: Option<FileId>,
 }
@@ -120,7 +132,7 @@ impl<'a> SyncJournal<'a> {
     /// Partitions with a checkpoint have their older entries in the archive: it is shown as a part of the log.
     fn find_archive(&mut self, at: usize) -> Result<(), OfflineError> {
         let found = self.groups[at].clone();
-        if found.group == GroupId::META || found.checkpoint_bytes == 0 {
+        if found.group == GroupId::META || found.group.is_volume() || found.checkpoint_bytes == 0 {
             return Ok(());
         }
         let state = self.read_checkpoint(found.group, found.checkpoint_bytes)?;

@@ -153,10 +153,7 @@ impl Replicas {
         if group == GroupId::META {
             return "the cluster's state".to_owned();
         }
-        self.metadata
-            .partitions
-            .get(&group)
-            .map_or_else(|| format!("group {group}"), |it| format!("{}/{}", it.topic, it.partition))
+        self.metadata.partitions.get(&group).map_or_else(|| format!("group {group}"), metadata::PartitionRecord::title)
     }
 
     /// While a replica is replayed, its own membership is one of the past.

@@ -11,6 +11,7 @@ use wire::{Entry, Membership, SnapshotMeta};
 use super::machine::Machine;
 use super::partition::PartitionReplica;
 use super::stats::GroupStats;
+use super::volumes::VolumeReplica;
 use crate::origin::Origin;
 
 /// How far a replica has come in this process.
@@ -35,12 +36,14 @@ pub(crate) enum Awaited {
     Produced(PendingProduce),
     /// The deletion of records.
     Deleted(Origin),
+    /// A command of a volume.
+    Blocks(Origin),
 }
 
 impl Awaited {
     pub fn origin(&self) -> Origin {
         match self {
-            Awaited::Command(origin) | Awaited::Deleted(origin) => *origin,
+            Awaited::Command(origin) | Awaited::Deleted(origin) | Awaited::Blocks(origin) => *origin,
             Awaited::Produced(produce) => produce.origin,
         }
     }
@@ -120,6 +123,14 @@ impl Group {
 
     pub fn as_partition_mut(&mut self) -> Option<&mut PartitionReplica> {
         if let Machine::Partition(partition) = &mut self.machine { Some(partition) } else { None }
+    }
+
+    pub fn as_volume(&self) -> Option<&VolumeReplica> {
+        if let Machine::Volume(volume) = &self.machine { Some(volume) } else { None }
+    }
+
+    pub fn as_volume_mut(&mut self) -> Option<&mut VolumeReplica> {
+        if let Machine::Volume(volume) = &mut self.machine { Some(volume) } else { None }
     }
 
     /// The replicated state of a partition.

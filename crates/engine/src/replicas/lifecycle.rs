@@ -135,7 +135,7 @@ impl Replicas {
         let highest = self.metadata.groups_given_out();
         let gone = |group: &GroupId| {
             *group != GroupId::META
-                && (group.0 <= highest || planted(Plant::UnknownReplicaRemoved))
+                && (group.serial() <= highest || planted(Plant::UnknownReplicaRemoved))
                 && !self.placement.own.contains(group)
         };
         let parked = (current || planted(Plant::UnknownReplicaRemoved)).then(|| self.placement.recovered.keys());
@@ -154,7 +154,7 @@ impl Replicas {
             return; // Its predecessor's removal is under way; then the table is looked at again.
         }
         let Some(record) = self.metadata.partitions.get(&group) else { return };
-        let machine = Machine::placed(self, record);
+        let machine = Machine::placed(self, record, now.mono);
         let born = record.born.clone();
         match self.placement.recovered.remove(&group) {
             Some(recovered) if recovered.replica == replica => self.recover_group(recovered, machine, now),
@@ -185,7 +185,7 @@ impl Replicas {
             self.raft.remove(group);
         }
         if self.placement.removing.insert(group) {
-            self.journal.remove(group);
+            if group.is_volume() { self.remove_image(group) } else { self.journal.remove(group) }
         }
         self.tell(News::Removed(group));
     }
@@ -203,6 +203,7 @@ impl Replicas {
             unapplied: Vec::new(),
             recovered: Box::new(recovered.clone()),
         };
+        let kind = machine.kind();
         let mut entry = Group::new(recovered.replica, machine, stage);
         entry.set_applied(&recovered.checkpoint);
         self.groups.insert(group, entry);
@@ -211,6 +212,7 @@ impl Replicas {
         }
         // What an attempt to archive it left behind.
         self.archive.adopt(group, recovered.replica, Vec::new());
+        kind.load_empty(self, group);
         self.replay_next(group, now);
     }
 }

@@ -9,6 +9,7 @@ mod meta;
 mod partition;
 #[cfg(test)]
 mod sum;
+mod volume;
 
 use base::{GroupId, Mono, NodeId, Now};
 use bytes::Bytes;
@@ -19,6 +20,7 @@ use super::damage::Verdict;
 use super::partition::PartitionReplica;
 use super::pulls::Pull;
 use super::upkeep::Damage;
+use super::volumes::VolumeReplica;
 use super::{AppliedCommand, Replicas};
 use crate::Request;
 use crate::node::directory::Peers;
@@ -28,11 +30,13 @@ pub(crate) enum Machine {
     /// Every part of the node reads the tables of `__meta`, so they are in [`Replicas::metadata`].
     Meta,
     Partition(Box<PartitionReplica>),
+    Volume(Box<VolumeReplica>),
     #[cfg(test)]
     Sum(u64),
 }
 
-pub(super) const KINDS: [&dyn StateMachine; 2] = [&meta::MetaMachine, &partition::PartitionMachine];
+pub(super) const KINDS: [&dyn StateMachine; 3] =
+    [&meta::MetaMachine, &partition::PartitionMachine, &volume::VolumeMachine];
 
 /// Says whether a read would return an entry as it was appended.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -46,7 +50,10 @@ pub(super) enum EntryForm {
 
 impl Machine {
     /// The empty state of a group that the tables of `__meta` have placed on this node.
-    pub(super) fn placed(replicas: &Replicas, record: &PartitionRecord) -> Machine {
+    pub(super) fn placed(replicas: &Replicas, record: &PartitionRecord, now: Mono) -> Machine {
+        if record.group.is_volume() {
+            return Machine::Volume(Box::new(VolumeReplica::new(&replicas.config, now)));
+        }
         Machine::Partition(Box::new(PartitionReplica::new(record.epoch_base, replicas.spans_of(record.group))))
     }
 
@@ -54,6 +61,7 @@ impl Machine {
         match self {
             Machine::Meta => &meta::MetaMachine,
             Machine::Partition(_) => &partition::PartitionMachine,
+            Machine::Volume(_) => &volume::VolumeMachine,
             #[cfg(test)]
             Machine::Sum(_) => &sum::SumMachine,
         }
@@ -105,6 +113,14 @@ pub(super) trait StateMachine {
 
     /// Takes the replica's own checkpoint at a start, and then calls [`Replicas::replay_next`].
     fn load(&self, replicas: &mut Replicas, group: GroupId, checkpoint: Bytes, now: Now);
+
+    /// The replica is about to replay its whole log, because it has taken no checkpoint yet.
+    fn load_empty(&self, _replicas: &mut Replicas, _group: GroupId) {}
+
+    /// Whether the replay has to wait. The kind then calls [`Replicas::replay_next`] later.
+    fn pauses_replay(&self, _replicas: &mut Replicas, _group: GroupId) -> bool {
+        false
+    }
 
     /// The WAL has been replayed, and Raft runs the replica.
     fn on_replayed(&self, _replicas: &mut Replicas, _group: GroupId) {}

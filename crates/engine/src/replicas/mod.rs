@@ -7,7 +7,7 @@
 //! |---|---|
 //! | a replica's life | [`lifecycle`], [`replay`], [`pulls`] |
 //! | an entry's way | [`raft_io`], [`write_batches`], [`journal_io`], [`apply`], [`waiters`] |
-//! | the kinds of group | [`machine`], with [`partition`] and [`meta_checkpoints`] |
+//! | the kinds of group | [`machine`], with [`partition`], [`volumes`] and [`meta_checkpoints`] |
 //! | background work | [`upkeep`], [`scrubbing`] |
 //! | failed reads | [`disk_retries`], [`damage`], [`repairs`] |
 
@@ -31,6 +31,7 @@ mod replay;
 mod scrubbing;
 mod stats;
 mod upkeep;
+mod volumes;
 mod waiters;
 mod write_batches;
 
@@ -60,6 +61,7 @@ use self::reads::Reads;
 pub(crate) use self::stats::Stats;
 pub use self::upkeep::Density;
 use self::upkeep::Upkeep;
+pub(crate) use self::volumes::Saved as SavedVolume;
 use self::write_batches::WriteBatches;
 pub(crate) use crate::machines::coordinators::{CoordinatorEvent, CoordinatorRequest};
 use crate::machines::{StateBudget, Tables};
@@ -124,9 +126,12 @@ impl News {
     /// Whether it comes with every write of records, and concerns no controller.
     pub fn is_routine(&self) -> bool {
         match self {
-            News::Effect(Effect::Disk(_)) | News::Messages(_) => true,
+            News::Effect(Effect::Disk(_) | Effect::Image { .. }) | News::Messages(_) => true,
             News::Answer((_, outcome)) => outcome.is_ok(),
-            News::Applied(applied) => applied.entry.kind == wire::EntryKind::Batch,
+            News::Applied(applied) => match applied.entry.kind {
+                wire::EntryKind::Command => applied.group.is_volume(),
+                kind => kind == wire::EntryKind::Batch,
+            },
             _ => false,
         }
     }
@@ -187,6 +192,8 @@ pub(crate) struct Replicas {
     pub budget: StateBudget,
     checkpoints: Checkpoints,
     pub partitions: Partitions,
+    /// How many operations on each image are under way.
+    image_ops: BTreeMap<GroupId, usize>,
 
     /// Something has happened since the controllers last ran, other than that records were written or read.
     pub stirred: bool,
@@ -212,6 +219,7 @@ impl Replicas {
             write_batches: WriteBatches::default(),
             placement: Placement::default(),
             partitions: Partitions::default(),
+            image_ops: BTreeMap::new(),
             groups: BTreeMap::new(),
             metadata: Tables::default(),
             budget: StateBudget::default(),

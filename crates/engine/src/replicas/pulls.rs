@@ -26,9 +26,9 @@ const DAMAGED_MAX: u32 = 3;
 
 /// A checkpoint that is being pulled from a leader.
 pub(super) struct Pull {
-    from: NodeId,
+    pub from: NodeId,
     message: RaftMessage,
-    meta: SnapshotMeta,
+    pub meta: SnapshotMeta,
     data: Vec<u8>,
     /// CRC-32C of `data`: over a whole state at once it would keep the core from everything else for too long.
     crc: u32,

@@ -42,7 +42,7 @@ impl Replicas {
             }
             return;
         }
-        if self.keeps_room_from(group, &message) {
+        if self.keeps_room_from(group, &message) || group.is_volume() && self.volume_declines(group, &message) {
             // This may be the first message of a new leader. It must still count, or this replica would campaign.
             self.raft.hear_leader(group, message.term, message.from);
         } else {

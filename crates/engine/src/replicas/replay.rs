@@ -46,6 +46,9 @@ impl Replicas {
             return self.replay_done(group, now);
         }
         let high = recovered.last_index;
+        if entry.machine.kind().pauses_replay(self, group) {
+            return;
+        }
         let token = self.reads.begin(ReadFor::Replay(group));
         self.journal.read(token, group, next, high, LOG_READ_BYTES_MAX);
     }

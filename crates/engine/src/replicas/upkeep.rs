@@ -140,7 +140,7 @@ impl Replicas {
     }
 
     /// The last entry that every reachable follower has.
-    fn replicated_through(&self, group: GroupId, peers: &Peers, now: Mono) -> Option<u64> {
+    pub(super) fn replicated_through(&self, group: GroupId, peers: &Peers, now: Mono) -> Option<u64> {
         let reachable = |of: &&ReplicaProgress| {
             node_of(&self.metadata, peers, group, of.replica).is_some_and(|node| peers.reachable(node, now))
         };

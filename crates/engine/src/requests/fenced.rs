@@ -47,6 +47,7 @@ impl Request {
             | Request::KeepLease { .. }
             | Request::RenewVms(_)
             | Request::TransferLeader { .. }
+            | Request::Volume { .. }
             | Request::StepDown => Request::Fenced { guest, request: Box::new(self) },
             Request::Fenced { .. }
             | Request::ReadLog(_)

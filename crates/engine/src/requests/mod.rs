@@ -325,6 +325,10 @@ impl NodeCore {
                 self.produce_in_transaction(TransactionalWrite { origin, produce, transaction, guest: None });
             }
             Request::EndTransaction { group, marker } => self.end_transaction(origin, group, marker),
+            Request::Volume { group, request } => {
+                let taken = self.with_replicas(|replicas, now| replicas.ask_volume(origin, group, request, now));
+                self.answer_if_refused(origin, group, taken);
+            }
             Request::Producers { group } => self.list_producers(origin, group),
             Request::ReplicaSizes => self.answer_for_all(origin, &request, Reply::ReplicaSizes(self.replicas.sizes())),
             Request::Quorum => self.answer(origin, self.quorum().map(Reply::Quorum)),
@@ -679,6 +683,7 @@ pub(super) mod tests {
             formation: Formation::Restart,
             engines: crate::Engines::ONE,
             engine: EngineId::FIRST,
+            has_volume_journal: false,
             incarnation: Incarnation(1),
             seed: 1,
             segment_bytes: 1 << 20,

@@ -50,7 +50,7 @@ impl VmOwners {
             Some(OwnTopic::Samples { cluster }) => (role, cluster),
             Some(_) => (role, ""),
             None if topic == crate::HISTORY_TOPIC => (role, ""),
-            None => (role, topic),
+            None => (role, topic.strip_prefix(crate::volumes::GROUP_PREFIX).unwrap_or(topic)),
         }
     }
 }

@@ -68,7 +68,7 @@ impl Metadata {
     pub fn is_displaced(&self, vm: &VmRecord) -> bool {
         let host = vm.assignment.and_then(|assignment| self.nodes.get(&assignment.node));
         let runs = vm.desired == VmDesired::Running && vm.phase != VmPhase::Failed;
-        let can_move = vm.spec.app().is_some() && vm.spec.tie().is_none() && vm.spec.node.is_none();
+        let can_move = vm.spec.app().is_some() && vm.tie().is_none() && vm.spec.node.is_none();
         runs && can_move
             && host.is_some_and(|host| matches!(host.lifecycle, NodeLifecycle::Draining | NodeLifecycle::Leaving))
     }

@@ -73,6 +73,9 @@ pub enum RestorePart {
         /// Since cluster version 5.
         #[n(3)]
         owner: Option<compute::VolumeOwner>,
+        /// It is staged as a file, and converted once it is visible. Since cluster version 5.
+        #[n(4)]
+        replicas: Option<u8>,
     },
     #[n(2)]
     Image(#[n(0)] Box<ImageRef>),
@@ -134,9 +137,15 @@ impl Metadata {
                 self.staged().topics.push(topic);
             }
             RestorePart::Volume { name, .. } if self.volumes.contains_key(&name) => return taken("volume", &name),
-            RestorePart::Volume { name, node, size_mib, owner } => {
+            RestorePart::Volume { name, node, size_mib, owner, replicas } => {
+                let replication = replicas.map(|replicas| compute::Replication { replicas, group: None });
                 let volume = self.new_volume(context, &name, node, size_mib)?;
-                self.staged().volumes.push(VolumeRecord { succeeded: Some(context.index), owner, ..volume });
+                self.staged().volumes.push(VolumeRecord {
+                    succeeded: Some(context.index),
+                    owner,
+                    replication,
+                    ..volume
+                });
             }
             RestorePart::Image(image) => self.staged().images.push(*image),
             RestorePart::ImageName(name, record) => self.staged().image_names.push((name, *record)),
@@ -180,7 +189,7 @@ impl Metadata {
                 return taken("topic", &other.name);
             }
         }
-        for volume in staged.volumes {
+        for volume in staged.volumes.iter().cloned() {
             if let Some(other) = self.volumes.insert(volume.name.clone(), volume) {
                 return taken("volume", &other.name);
             }
@@ -205,6 +214,12 @@ impl Metadata {
             self.change_job(context, &name, &crate::JobChange::Put { version: None, spec })?;
             self.change_job(context, &name, &crate::JobChange::Pause(starts_by_itself))?;
         }
+        // Only now, because no VM can get a volume that is being converted.
+        for volume in staged.volumes.into_iter().filter(|it| it.replication.is_some()) {
+            let change = VolumeChange::Convert { replicas: volume.replicas(), node: volume.node };
+            let task = Some(VolumeTask { id: context.index, change });
+            self.volumes.insert(volume.name.clone(), VolumeRecord { replication: None, task, ..volume });
+        }
         self.make_topic_ids_unique(context);
         Arc::make_mut(&mut self.backups).job = None;
         self.publish(context, "backup", json!({ "event": "backup.restored", "backup": backup }));
@@ -227,13 +242,7 @@ impl Metadata {
             self.partitions.remove(group);
         }
         for volume in staged.volumes {
-            // Users cannot choose this name.
-            let (name, id) = (format!("discarded.{}", volume.id), volume.id);
-            let task = Some(VolumeTask { id, change: VolumeChange::Delete });
-            let volume = VolumeRecord { name: name.clone(), task, succeeded: None, ..volume };
-            if !self.volume_is_lost(&volume) {
-                self.volumes.insert(name, volume);
-            }
+            self.discard_files(volume.id, &volume, volume.node);
         }
     }
 }

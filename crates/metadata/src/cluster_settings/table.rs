@@ -87,10 +87,17 @@ pub const TRANSACTIONAL_ID_EXPIRATION: NumberSetting = NumberSetting {
     max: INT_MAX,
     says: "How long an unused transactional id is kept. Checked every hour.",
 };
+pub const VOLUME_REPLICAS: NumberSetting = NumberSetting {
+    key: "volume.default.replicas",
+    default: 1,
+    min: 1,
+    max: compute::VOLUME_REPLICAS_MAX as u64,
+    says: "The replicas of a new volume that names no node and is no cache. With 1, it is local.",
+};
 pub const AUTO_CREATE_TOPICS: &str = "auto.create.topics.enable";
 pub const LOG_LEVEL: &str = "log.level";
 
-const NUMBERS: [&NumberSetting; 10] = [
+const NUMBERS: [&NumberSetting; 11] = [
     &NUM_PARTITIONS,
     &REPLICATION_FACTOR,
     &OFFSETS_RETENTION_MINUTES,
@@ -101,6 +108,7 @@ const NUMBERS: [&NumberSetting; 10] = [
     &CONSUMER_HEARTBEAT_INTERVAL,
     &TRANSACTION_TIMEOUT_MAX,
     &TRANSACTIONAL_ID_EXPIRATION,
+    &VOLUME_REPLICAS,
 ];
 
 /// Kafka's names for the same setting in larger units, each with the milliseconds of its unit.

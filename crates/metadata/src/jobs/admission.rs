@@ -106,7 +106,7 @@ impl Metadata {
         let demand = Demand {
             spec,
             root_on: None,
-            volumes_on: self.volumes_node(spec),
+            volumes: self.volume_demand(spec),
             avoid: last.map(|attempt| attempt.node),
             failed_on: Vec::new(),
             image_on: Vec::new(),

@@ -136,7 +136,7 @@ fn of_an_alert() -> [metadata::AlertChange; 2] {
 fn of_a_volume() -> Vec<(compute::VolumeChange, Option<(base::ErrorCode, String)>)> {
     use compute::VolumeChange::{Create, Delete, DeleteSnapshot, Grow, Restore, Snapshot};
     vec![
-        (Create { node: NodeId(1), size_mib: 1_024, owner: None }, None),
+        (Create { node: NodeId(1), size_mib: 1_024, owner: None, replicas: None }, None),
         (Snapshot("monday".into()), Some((base::ErrorCode::DiskFull, "the disk is full".into()))),
         (Snapshot("monday".into()), None),
         (Grow(2_048), None),

@@ -162,8 +162,12 @@ impl Applier {
     }
 
     fn wait(&self, app: &str) -> Result<(), OpError> {
-        let spec = self.spec("app.wait")?;
-        for step in self.client.stream(spec, &json!({ "name": app }))? {
+        self.follow("app.wait", &json!({ "name": app }))
+    }
+
+    fn follow(&self, operation: &str, input: &Value) -> Result<(), OpError> {
+        let spec = self.spec(operation)?;
+        for step in self.client.stream(spec, input)? {
             let step = step?;
             if self.format == Format::Human {
                 report(&output::text(spec, &step, self.format));
@@ -177,6 +181,7 @@ impl Applier {
         match (operation.as_str(), input["reference"].as_str()) {
             // A pull needs the logins that are saved on this machine.
             ("image.pull", Some(reference)) => crate::image::ensure(&self.client, reference, self.format).map(drop),
+            ("volume.update", _) => self.follow(operation, input),
             _ => self.call(operation, input).map(drop),
         }
     }

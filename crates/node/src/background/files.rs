@@ -46,8 +46,8 @@ impl Files for HostFiles {
         open(&path.ok_or_else(|| Failure::new(ErrorCode::Corrupt, "its file is damaged or missing"))?)
     }
 
-    async fn open_snapshot(&self, volume: u64, snapshot: u64) -> Result<Box<dyn OutgoingFile>> {
-        open(&self.vmm.volume_file(volume, Some(snapshot)).0)
+    async fn open_volume(&self, volume: u64, snapshot: Option<u64>) -> Result<Box<dyn OutgoingFile>> {
+        outgoing(self.vmm.open_volume(volume, snapshot).await?)
     }
 
     async fn create_image(&self, image: ImageRef, data_bytes: u64) -> Result<Box<dyn IncomingFile>> {
@@ -61,8 +61,14 @@ impl Files for HostFiles {
         Ok(Box::new(NewImage { store: self.images.clone(), image, file }))
     }
 
-    async fn create_volume(&self, id: u64, bytes: u64, data_bytes: u64) -> Result<Box<dyn IncomingFile>> {
-        let volume = self.vmm.receive_volume(id, bytes, data_bytes).await?;
+    async fn create_volume(
+        &self,
+        id: u64,
+        snapshot: Option<u64>,
+        bytes: u64,
+        data_bytes: u64,
+    ) -> Result<Box<dyn IncomingFile>> {
+        let volume = self.vmm.receive_volume(id, snapshot, bytes, data_bytes).await?;
         Ok(Box::new(NewVolume(volume)))
     }
 }
@@ -77,7 +83,10 @@ struct SparseFile {
 }
 
 fn open(path: &Path) -> Result<Box<dyn OutgoingFile>> {
-    let file = File::open(path)?;
+    outgoing(File::open(path)?)
+}
+
+pub(super) fn outgoing(file: File) -> Result<Box<dyn OutgoingFile>> {
     Ok(Box::new(SparseFile { length: file.metadata()?.len(), file: Arc::new(file) }))
 }
 

@@ -110,6 +110,7 @@ impl HostGauges {
             volumes: self.vmm.volume_ids().into_iter().map(|id| (id, self.vmm.volume_bytes(id))).collect(),
             vms: self.vms().into_iter().map(|id| (id, self.vmm.disk_bytes(id))).collect(),
             images: self.images.0.list().unwrap_or_default().into_iter().filter_map(image).collect(),
+            replicas: crate::disk::images::sizes(&self.data_dir),
             journal_bytes: if request.with_journal { vmm::directory_bytes(&self.data_dir.join("journal")) } else { 0 },
         }
     }

@@ -45,6 +45,26 @@ impl workers::ports::Volumes for Volumes {
         self.vmm.change_volume(&work, &progress).await.map_err(|(code, reason)| Failure::new(code, reason))
     }
 
+    async fn format(&self, id: u64, bytes: u64) -> Result<Box<dyn workers::ports::OutgoingFile>> {
+        super::files::outgoing(self.vmm.format_volume(id, bytes).await?)
+    }
+
+    async fn set_frozen(&self, work: &VolumeWork, is_frozen: bool) {
+        self.vmm.set_frozen(work, is_frozen).await;
+    }
+
+    async fn announce_size(&self, work: &VolumeWork, bytes: u64) {
+        self.vmm.announce_size(work, bytes).await;
+    }
+
+    fn note_progress(&self, task: u64, done: u64, total: u64) {
+        let mut running = self.running.lock();
+        if !running.contains_key(&task) {
+            running.retain(|other, progress| *other > task || Arc::strong_count(progress) > 1);
+        }
+        running.entry(task).or_default().set(done, total);
+    }
+
     fn list(&self) -> BTreeMap<u64, String> {
         let path_of = |id| self.vmm.volume_file(id, None).0.display().to_string();
         self.vmm.volume_ids().into_iter().map(|id| (id, path_of(id))).collect()

@@ -3,6 +3,7 @@
 mod copy_on_write;
 mod direct;
 mod files;
+pub(crate) mod images;
 mod late_writes;
 mod ring;
 mod sectors;

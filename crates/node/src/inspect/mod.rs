@@ -53,7 +53,7 @@ impl LogInspection {
             (dir, lock)
         };
         let (journals, mut found) = (Journals::find(&path, Engines::ONE)?, Vec::new());
-        for dir in journals.engines.all().map(|engine| journals.dir(engine)) {
+        for dir in journals.present().map(|engine| journals.dir(engine)) {
             let listed = Files::of(&dir).carry_out(&DiskOpKind::List).map_err(|error| unreadable(&dir, &error))?;
             if let DiskDone::Listed(mut files) = listed {
                 files.sort();

@@ -17,6 +17,7 @@ mod summary;
 mod templates;
 mod turns;
 mod usage;
+mod volumes;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -196,7 +197,11 @@ fn tables(out: &mut Exposition, metadata: &Metadata) {
     let help = "Position in the log of __meta up to which this node has applied it.";
     out.gauge("muster_meta_applied_index", help, metadata.applied as f64);
     out.gauge("muster_cluster_topics", "Topics in the cluster.", metadata.topics.len() as f64);
-    out.gauge("muster_cluster_partitions", "Partitions of all topics.", metadata.partitions.len() as f64);
+    out.gauge(
+        "muster_cluster_partitions",
+        "Partitions of all topics.",
+        metadata.partitions.keys().filter(|group| !group.is_volume()).count() as f64,
+    );
     let help = "Members of the cluster, by state: active, draining, lost, leaving or removing.";
     let lifecycles = metadata.nodes.values().map(|node| node.lifecycle.as_str());
     out.family("muster_cluster_nodes", Kind::Gauge, help).samples_by("lifecycle", counts(lifecycles));

@@ -10,6 +10,7 @@ use operations::disk_contents;
 use ports::{DiskItem, DiskItemKind, FileUsage, Load, VmReading};
 use runtime::{Exposition, Kind};
 
+use super::volumes::{self, VolumeReplica};
 use crate::limits::METRICS_OBJECTS_MAX;
 
 #[derive(Default)]
@@ -19,6 +20,7 @@ pub(super) struct Usage {
     /// Largest first.
     partitions: Vec<PartitionSize>,
     vms: Vec<(String, VmReading)>,
+    volumes: Vec<VolumeReplica>,
 }
 
 #[derive(Default)]
@@ -49,14 +51,26 @@ impl Usage {
             .iter()
             .filter_map(|(id, vm)| Some((metadata.vms.get(&VmId(*id))?.name.clone(), *vm)))
             .collect();
-        Usage { disk: disk_contents(metadata, status, files, 0), load, partitions, vms }
+        Usage {
+            disk: disk_contents(metadata, status, files, 0),
+            load,
+            partitions,
+            vms,
+            volumes: volumes::collect(metadata, status),
+        }
     }
 
     /// One series of each metric.
     pub fn example() -> Usage {
         let disk = OBJECTS.map(|(kind, ..)| DiskItem { kind, name: String::new(), bytes: 0 }).into();
         let load = Load { disk_full_in_ms: Some(0), ..Load::default() };
-        Usage { load, disk, partitions: vec![PartitionSize::default()], vms: vec![Default::default()] }
+        Usage {
+            load,
+            disk,
+            partitions: vec![PartitionSize::default()],
+            vms: vec![Default::default()],
+            volumes: vec![VolumeReplica::default()],
+        }
     }
 
     pub fn write(&self, out: &mut Exposition, partitions_max: usize) {
@@ -88,6 +102,7 @@ impl Usage {
             out.family(metric, Kind::Gauge, help)
                 .samples_by(label, largest(kind).map(|item| (&item.name, item.bytes as f64)));
         }
+        volumes::write(&self.volumes, out);
         let mut records = BTreeMap::<&str, f64>::new();
         for partition in &self.partitions {
             *records.entry(&partition.topic).or_default() += partition.records as f64;

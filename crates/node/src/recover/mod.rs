@@ -62,7 +62,10 @@ pub fn inspect(data_dir: &Path) -> Result<Inspection, NodeError> {
         }
         survivor => (survivor, None),
     };
-    let survivor = survivor.map_err(|source| NodeError::Recover { path: data.journal().to_path_buf(), source })?;
+    let mut survivor = survivor.map_err(|source| NodeError::Recover { path: data.journal().to_path_buf(), source })?;
+    survivor.partitions.retain(|group, remains| {
+        !group.is_volume() || crate::disk::images::is_consistent(data.path(), *group, remains.end.last_index)
+    });
     let shortened = survivor.has_lost_wal.then(|| loss_without_wal(&survivor)).or(shortened);
     Ok(Inspection { data, record, journals, survivor, shortened })
 }
@@ -114,6 +117,9 @@ impl Inspection {
         }
         let journals = Journals::find(&new, self.journals.engines)?;
         journals.create()?;
+        if self.journals.has_volumes() {
+            journals.create_for_volumes()?;
+        }
         let store = self.data.store_in(&new)?;
         let recovery = RecoveryId(crate::random::bytes()?);
         let state = engine::offline::recover(
@@ -163,6 +169,7 @@ mod tests {
             formation,
             engines: Engines::ONE,
             engine: engine::EngineId::FIRST,
+            has_volume_journal: false,
             incarnation: Incarnation(1 + data.load().expect("readable").map_or(0, |record| record.recoveries())),
             seed: 1,
             segment_bytes: WAL_SEGMENT_BYTES,

@@ -114,7 +114,9 @@ impl Report {
             }),
         });
         let losses = survivor.losses();
-        let volumes = state.volumes.values().filter(|volume| volume.node != survivor.node);
+        let volumes = state.volumes.values().filter(|volume| {
+            volume.group().map_or(volume.node != survivor.node, |group| !survivor.partitions.contains_key(&group))
+        });
         let vms = losses.vms.iter().filter_map(|id| state.vms.get(id)).map(|vm| vm.name.clone());
         Report {
             cluster: state.cluster.to_string(),

@@ -23,7 +23,7 @@ use transport::{Identity, Local, Transport, TransportError};
 use vmm::{Vmm, VmmConfig};
 use wire::{Member, NodeAddress};
 
-use self::core_thread::{Wiring, ended_by_core, start_cores, wait_recovered};
+use self::core_thread::{Wiring, ended_by_core, wait_recovered};
 pub use self::enroll::enroll;
 pub use self::stop::run;
 use crate::config::Config;
@@ -97,7 +97,7 @@ impl NodeResources {
                 engines.count()
             );
         }
-        let (queues, requests): (Vec<_>, _) = engines.all().map(|_| mpsc::channel(REQUEST_QUEUE)).unzip();
+        let (queues, requests): (Vec<_>, _) = engines.all_with_volumes().map(|_| mpsc::channel(REQUEST_QUEUE)).unzip();
         let (metadata, view) = watch::channel(Arc::new(Metadata::default()));
         let handle = NodeHandle {
             engines,
@@ -137,7 +137,10 @@ impl Node {
         let (bound, hypervisor) = tokio::join!(bound, vmm.detect());
         let (transport, first) = bound.map_err(|error| peers_refused(error, &config))?;
         let engines = resources.journals.engines;
-        let mut inboxes = transport.add_engines(engines.count() - 1, Box::new(move |messages| engines.split(messages)));
+        let views = resources.handle.views.clone();
+        let split =
+            move |messages| engines.split(messages, views.runs_volumes.load(std::sync::atomic::Ordering::Relaxed));
+        let mut inboxes = transport.add_engines(engines.count(), Box::new(split));
         inboxes.insert(0, first);
 
         let addresses = (listeners.kafka_address, listeners.api_address);
@@ -355,14 +358,15 @@ impl Parts {
         let log_ends = sinks.record.log_end_recorder(resources.journals.clone());
         let wiring = Wiring {
             io_uring: config.io_uring,
-            journals: &resources.journals,
-            transport: &transport,
-            handle,
-            supervisor: &tree,
-            registry: &resources.registry,
+            data_dir: data_dir.to_path_buf(),
+            journals: resources.journals.clone(),
+            transport: transport.clone(),
+            handle: handle.clone(),
+            supervisor: tree.clone(),
+            registry: resources.registry.clone(),
         };
-        let engines = wiring.connect(&core_config, inboxes.into_iter().zip(resources.requests), (sinks, vms))?;
-        let mut core_ended = start_cores(engines, handle, &stop_core)?;
+        let mut core_ended =
+            wiring.start(&core_config, inboxes.into_iter().zip(resources.requests), (sinks, vms), &stop_core)?;
         wait_recovered(recovered_rx, &mut core_ended, &mut departed, &stop_core).await?;
         tasks::start(&tree, "record/log-ends", log_ends.clone().run())?;
         let http = crate::apps::HttpEntrance::new(
@@ -427,6 +431,7 @@ fn core_config(config: &Config, me: Member, record: &ClusterRecord) -> CoreConfi
         formation: formation::formation(record),
         engines: Engines::ONE,
         engine: EngineId::FIRST,
+        has_volume_journal: false,
         incarnation: record.incarnation,
         seed: record.seed,
         segment_bytes: WAL_SEGMENT_BYTES,

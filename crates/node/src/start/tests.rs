@@ -7,11 +7,11 @@ use engine::{Event, Request, Target};
 use journal::{DiskDone, OpId};
 use transport::TransportConfig;
 
-use super::core_thread::Engine;
+use super::core_thread::{Engine, Queues, reporter, start_core};
 use super::stop::TASKS_END;
 use super::*;
 use crate::disk::Disk;
-use crate::driver::{Sinks, Sources};
+use crate::driver::{EngineMailboxes, Sinks, Sources};
 
 /// Longer than anything here takes.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -49,14 +49,16 @@ async fn begun(dir: &Path, change: impl FnOnce(&mut CoreConfig)) -> Result<(Alon
     let Founder { mut config, handle, sources, sinks, disk_done, recovery, .. } = founder(dir).await?;
     change(&mut config);
     let supervisor = sinks.supervisor.clone();
-    let ended = start_cores(vec![Engine { config, sources, sinks }], &handle, &CancellationToken::new())?;
+    let stop = CancellationToken::new();
+    let (report, ended) = reporter(supervisor.clone(), stop.clone());
+    start_core(Engine { config, sources, sinks }, Vec::new(), handle.clone(), stop, report)?;
     Ok((Alone { handle, supervisor, disk_done, ended }, recovery))
 }
 
 /// Lays out everything as a node does.
 pub(crate) async fn founder(dir: &Path) -> Result<Founder, NodeError> {
     let config = Config { peer_listen: SocketAddr::from(([127, 0, 0, 1], 0)), ..Config::embedded(dir) };
-    let NodeResources { data, supervisor, registry, handle, journals, requests, metadata } =
+    let NodeResources { data, supervisor, registry, handle, journals, mut requests, metadata } =
         NodeResources::open(&config)?;
     formation::found_cluster(&data, &config)?;
     let identity = Identity::load_or_create(&data.identity())?;
@@ -82,16 +84,13 @@ pub(crate) async fn founder(dir: &Path) -> Result<Founder, NodeError> {
     let (recovered, recovery) = oneshot::channel();
     let record = ClusterRecordWriter::new(data.clone(), record);
     let node = NodeSinks { vm_actions, joins, metadata, record, recovered: Some(recovered), departed: None };
-    let wiring = Wiring {
-        journals: &journals,
-        transport: &transport,
-        handle: &handle,
-        supervisor: &supervisor,
-        registry: &registry,
-        io_uring: false,
-    };
-    let mut engines = wiring.connect(&core_config, [inboxes].into_iter().zip(requests), (node, vms))?;
-    let Engine { mut sources, mut sinks, .. } = engines.remove(0);
+    let wiring =
+        Wiring { data_dir: dir.to_owned(), journals, transport, handle, supervisor, registry, io_uring: false };
+    let (sender, mail) = mpsc::channel(1);
+    let mailboxes = EngineMailboxes { from: EngineId::FIRST, senders: vec![sender] };
+    let queues = Queues { inboxes, requests: requests.remove(0), mail };
+    let Engine { mut sources, mut sinks, .. } = wiring.connect(&core_config, mailboxes, queues, Some((node, vms)))?;
+    let Wiring { handle, registry, .. } = wiring;
     let (disk_done, disk) = mpsc::channel(QUEUE);
     (sources.disk, sinks.disk) = (disk, Disk::start(data.journal(), disk_done.clone(), &registry)?);
     Ok(Founder { config: core_config, local, handle, sources, sinks, disk_done, recovery })

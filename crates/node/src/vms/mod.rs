@@ -1,6 +1,7 @@
 //! Connects the core with the hypervisors: actions in one direction, reports and console lines in the other.
 
 mod confinement;
+mod exports;
 mod guests;
 pub(crate) mod host;
 mod network;
@@ -35,6 +36,7 @@ const OUTPUT_STORED_WITHIN: Duration = Duration::from_secs(10);
 /// Starts the services for VMs. The core does not run yet: the cluster's state is empty at first, and old until the node is ready.
 pub(crate) fn serve(host: &VmHost<'_>) -> Result<(), NodeError> {
     confinement::serve(host);
+    exports::serve(host);
     guests::serve(host);
     network::serve(host)?;
     standby::serve(host)?;
@@ -148,6 +150,7 @@ async fn run_in_order(
                     options: start.spec.options,
                     lease: start.lease,
                     is_resumed: start.is_resumed,
+                    volumes: start.volumes,
                     cluster_version: handle.metadata().cluster_version,
                 };
                 let Err(error) = unless_busy(|| vmm.start(spec.clone())).await else { continue };

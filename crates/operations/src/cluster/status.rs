@@ -206,13 +206,9 @@ fn fault_tolerance(call: &Call<Ports>, metadata: &Metadata, asked: &[NodeAnswer]
     tolerance::describe(metadata.nodes.len(), has_leader, &zones, &groups)
 }
 
-/// `TOPIC/NUMBER`, unless the caller may not see the topic.
+/// Its title, unless the caller may not see the topic.
 fn partition_name(call: &Call<Ports>, partition: &PartitionRecord) -> String {
-    if rights::sees_topic(call, &partition.topic) {
-        format!("{}/{}", partition.topic, partition.partition)
-    } else {
-        "a partition".to_owned()
-    }
+    if rights::sees_topic(call, &partition.topic) { partition.title() } else { "a partition".to_owned() }
 }
 
 /// A warning if the nodes that answer do not all have the same heartbeat interval and election timeout.

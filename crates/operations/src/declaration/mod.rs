@@ -104,6 +104,10 @@ impl Planner<'_> {
         let envelope = CommandEnvelope::new(None, self.call.clock.now().wall, command);
         // Placing a partition looks at all others, and where it goes does not matter here.
         let partitions = std::mem::take(&mut self.state.partitions);
+        // A volume without its group would count as lost.
+        for (group, record) in partitions.range(base::GroupId::of_volume(0)..) {
+            self.state.partitions.insert(*group, record.clone());
+        }
         let result = self.state.apply(self.state.applied + 1, &envelope);
         self.state.partitions = partitions;
         match result {

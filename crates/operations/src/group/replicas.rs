@@ -94,7 +94,7 @@ fn entry(metadata: &Metadata, view: engine::GroupView) -> GroupEntry {
 pub fn group_name(metadata: &Metadata, group: GroupId) -> String {
     match metadata.partitions.get(&group) {
         _ if group == GroupId::META => "__meta".into(),
-        Some(partition) => format!("{}/{}", partition.topic, partition.partition),
+        Some(partition) => partition.title(),
         None => format!("#{group}"),
     }
 }

@@ -1,19 +1,35 @@
 //! `node.drain`: moves a node's work to other nodes for a while.
 
+use base::NodeId;
+use compute::VolumeChange;
 use metadata::Command;
 use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
+use schemars::JsonSchema;
+use serde::Deserialize;
 
-use super::{ByNode, NodeRemovalStatus, change, left};
-use crate::common::{find_node, latest};
+use super::{NodeRemovalStatus, change, going, left};
+use crate::common::{command, find_node, latest};
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Input {
+    /// The node's name or id.
+    #[schemars(length(min = 1, max = 63))]
+    node: String,
+    /// Also move its local volumes, to the node with the most free space. Their VMs stop while they are copied.
+    #[serde(default)]
+    move_volumes: bool,
+}
 
 pub(crate) fn operation() -> Operation<Ports> {
     let route = (Method::Post, "/v1/nodes/{node}/drain");
     Operation::new("node.drain", "Move a node's work away, for example before maintenance", route, run)
         .docs(
             "Other nodes take over its leaderships. Its VMs are stopped and started on other nodes; those that may run only on \
-             this node wait. VMs with a volume or a kept root disk stay and keep running; the answer names what cannot \
-             move. Nothing new is placed on it, but its replicas stay and keep up to date. A drained node stays \
+             this node wait. VMs with a local volume or a kept root disk stay and keep running; the answer names what \
+             cannot move. Nothing new is placed on it. Replicas of volumes move if another node lacks one; all other \
+             replicas stay and keep up to date. A drained node stays \
              drained when it restarts: end it with `node resume`.",
         )
         .examples(&[Example { command: "muster node drain node2", says: "prepare node2 for maintenance" }])
@@ -23,9 +39,38 @@ pub(crate) fn operation() -> Operation<Ports> {
         .text(text)
 }
 
-async fn run(call: Call<Ports>, input: ByNode) -> Result<NodeRemovalStatus, OpError> {
+async fn run(call: Call<Ports>, input: Input) -> Result<NodeRemovalStatus, OpError> {
     let node = find_node(&*latest(&call).await?, &input.node)?;
-    change(&call, node, Command::DrainNode { node, drain: true }).await
+    let status = change(&call, node, Command::DrainNode { node, drain: true }).await?;
+    if input.move_volumes && !status.volumes.is_empty() { move_volumes(&call, node).await } else { Ok(status) }
+}
+
+/// All go to one node, because those of one VM have to stay together.
+async fn move_volumes(call: &Call<Ports>, node: NodeId) -> Result<NodeRemovalStatus, OpError> {
+    let metadata = latest(call).await?;
+    let begun = metadata.volumes_on(node).map(|it| it.worker()).find(|target| *target != node);
+    let target = match begun {
+        Some(target) => target,
+        None => crate::volume::create::choose_node(call, &metadata).await?,
+    };
+    let names: Vec<_> = metadata
+        .volumes_on(node)
+        .filter(|it| !it.is_converting() && !it.is_leftover())
+        .map(|it| it.name.clone())
+        .collect();
+    let mut refusals = Vec::new();
+    for name in names {
+        let change = VolumeChange::Convert { replicas: 1, node: target };
+        match command(call, Command::ChangeVolume { name: name.clone(), change }).await {
+            Err(error) if error.code == base::ErrorCode::FailedPrecondition => {
+                refusals.push(format!("volume {name} stays: {}", error.message))
+            }
+            outcome => drop(outcome?),
+        }
+    }
+    let mut status = going(&*latest(call).await?, node);
+    status.unmovable.extend(refusals);
+    Ok(status)
 }
 
 fn text(node: NodeRemovalStatus) -> String {

@@ -65,7 +65,7 @@ pub(crate) struct NodeRemovalStatus {
     pub vms: usize,
     /// Those of them that cannot run elsewhere, each with the reason.
     pub unmovable: Vec<String>,
-    /// The volumes on it. No other node has a copy.
+    /// The local volumes on it. No other node has a copy.
     pub volumes: Vec<String>,
 }
 
@@ -88,7 +88,10 @@ fn unmovable(metadata: &Metadata, node: NodeId) -> Vec<String> {
     };
     let mut hosts = metadata.vm_hosts(None, |_| true);
     for vm in metadata.vms.values().filter(|vm| vm.is_on(node) && vm.desired != VmDesired::Deleted) {
-        if let Some(tie) = vm.spec.tie() {
+        if metadata.awaits_volume(&vm.spec) {
+            continue;
+        }
+        if let Some(tie) = vm.tie() {
             let fate = if lifecycle == NodeLifecycle::Removing { "cannot move" } else { "stays" };
             lines.push(format!("VM {} {fate}: {tie}", vm.name));
         } else if vm.desired == VmDesired::Running {
@@ -126,8 +129,7 @@ pub(crate) fn kept_by(metadata: &Metadata, node: NodeId) -> Option<String> {
     if !goes_already(metadata, node) {
         return None;
     }
-    if let Some((vm, tie)) = metadata.vms.values().filter(|vm| vm.is_on(node)).find_map(|vm| Some((vm, vm.spec.tie()?)))
-    {
+    if let Some((vm, tie)) = metadata.vms.values().filter(|vm| vm.is_on(node)).find_map(|vm| Some((vm, vm.tie()?))) {
         return Some(format!("VM {} cannot move, because {tie}: update or delete it", vm.name));
     }
     let on = |partition: &metadata::PartitionRecord, node: NodeId| partition.replicas.iter().any(|r| r.node == node);

@@ -27,7 +27,7 @@ pub(crate) fn operation() -> Operation<Ports> {
              from the remaining copies, and the node is removed from the cluster. Make sure that the machine is off: if it is \
              only disconnected, those of its VMs that do not fail over run twice \
              until it reconnects. This is irreversible. If the machine does come back, \
-             the cluster refuses it until it joins again with an empty data directory. Its volumes are lost.",
+             the cluster refuses it until it joins again with an empty data directory. Its local volumes are lost.",
         )
         .examples(&[Example { command: "muster node remove node3", says: "node3 is gone for good" }])
         .changes_state(Permission::Admin, Idempotency::Idempotent)

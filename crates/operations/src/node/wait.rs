@@ -73,12 +73,29 @@ fn draining(metadata: &Metadata, asked: &[NodeAnswer], node: NodeId, name: &str)
         followed.filter(|group| leaders.get(group).is_some_and(|(leader, _)| *leader == node)).collect();
     let moves = |vm: &&VmRecord| {
         let runs = vm.desired == VmDesired::Running && !matches!(vm.phase, VmPhase::Stopped | VmPhase::Failed);
-        vm.is_on(node) && runs && vm.spec.tie().is_none()
+        vm.is_on(node) && runs && vm.tie().is_none()
     };
     match (led.len(), metadata.vms.values().filter(moves).count()) {
-        (0, 0) => State::Done(format!("{name} is drained")),
+        (0, 0) => volumes(metadata, node, name),
         (led, vms) => {
             State::Moving(format!("{name} still leads {} and runs {}", count(led, "group"), count(vms, "VM")))
         }
+    }
+}
+
+/// The last step of a drain.
+fn volumes(metadata: &Metadata, node: NodeId, name: &str) -> State {
+    let replicas = metadata
+        .partitions
+        .values()
+        .filter(|it| metadata.leaves_drained_nodes(it) && it.replicas.iter().any(|it| it.node == node));
+    let local = metadata.volumes_on(node).filter(|it| it.is_converting() || it.is_leftover());
+    let failures = metadata.volumes_on(node).filter_map(|volume| {
+        let failure = volume.failure.as_ref().filter(|failure| Some(failure.task) > volume.succeeded)?;
+        Some(format!("; volume {} stays: {}", volume.name, failure.reason))
+    });
+    match replicas.count() + local.count() {
+        0 => State::Done(format!("{name} is drained{}", String::from_iter(failures))),
+        left => State::Moving(format!("{name} still hands over {}", count(left, "volume"))),
     }
 }

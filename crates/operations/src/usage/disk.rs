@@ -21,7 +21,7 @@ pub fn disk_contents(metadata: &Metadata, status: &NodeStatus, files: &FileUsage
     }
     sizes.insert((DiskItemKind::Journal, ""), files.journal_bytes.saturating_sub(sizes.values().sum()));
     for (name, volume) in &metadata.volumes {
-        sizes.insert((DiskItemKind::Volume, name), files.volumes.get(&volume.id).copied().unwrap_or(0));
+        sizes.insert((DiskItemKind::Volume, name), files.of_volume(volume).unwrap_or(0));
     }
     let mut images = files.images.clone();
     for (name, record) in &metadata.images {

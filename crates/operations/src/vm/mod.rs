@@ -155,7 +155,7 @@ pub(crate) fn view(call: &Call<Ports>, metadata: &Metadata, vm: &VmRecord, silen
         health: vm.health().filter(|_| silence.is_none()).map(String::from),
         exit_code: vm.exit().and_then(|exit| exit.code),
         exit_reason: vm.exit().map(|exit| exit.reason.clone()),
-        failover: match (vm.fencing(), vm.spec.no_failover(metadata.nodes.len())) {
+        failover: match (vm.fencing(), vm.no_failover(metadata.nodes.len())) {
             (Fencing::Requested, _) => "not yet, its node has to confirm its lease".into(),
             (Fencing::Off, Some(reason)) => format!("no, {reason}"),
             _ => "yes".into(),

@@ -305,7 +305,7 @@ fn a_guest_that_did_not_power_off_fails_the_wait() {
     ] {
         let world = World::new(1);
         for name in ["data", "shared"] {
-            let change = compute::VolumeChange::Create { node: NodeId(1), size_mib: 16, owner: None };
+            let change = compute::VolumeChange::Create { node: NodeId(1), size_mib: 16, owner: None, replicas: None };
             world.apply(Command::ChangeVolume { name: name.into(), change });
             let task = Core::metadata(&*world).volumes[name].id;
             world.apply(Command::FinishVolumeTask { name: name.into(), task, failure: None });
@@ -350,7 +350,7 @@ fn an_update_marks_the_volume_that_the_old_guest_had() {
     member.capabilities.hypervisors = vec!["qemu".into()];
     world.apply(Command::UpdateNode { member });
     for name in ["new", "old"] {
-        let change = compute::VolumeChange::Create { node: NodeId(1), size_mib: 16, owner: None };
+        let change = compute::VolumeChange::Create { node: NodeId(1), size_mib: 16, owner: None, replicas: None };
         world.apply(Command::ChangeVolume { name: name.into(), change });
         let task = Core::metadata(&*world).volumes[name].id;
         world.apply(Command::FinishVolumeTask { name: name.into(), task, failure: None });

@@ -70,7 +70,7 @@ pub(crate) struct Settings {
     /// Let it use Kafka and the API of this cluster, with these roles: each `ROLE[:PREFIX]`, or `none` for ACLs alone.
     #[schemars(length(max = 32))]
     role: Option<Vec<String>>,
-    /// Volumes to mount, each `NAME:/PATH[:ro]`. They tie the VM to their node. With `:nocopy`, a new one does not get the image's files.
+    /// Volumes to mount, each `NAME:/PATH[:ro]`. Local ones tie the VM to their node. With `:nocopy`, a new one does not get the image's files.
     volume: Option<Vec<String>>,
     /// Read-only folders, each `IMAGE:/PATH`; the command line also takes `./FOLDER:/PATH`. One at the path of a new volume fills it.
     folder: Option<Vec<String>>,
@@ -228,7 +228,9 @@ impl Settings {
         check_whole(&options)?;
         spec.options = Some(options);
         crate::template::check_clone(&spec)?;
-        let tie = spec.no_failover(compute::LEASE_NODES_MIN);
+        let is_replicated =
+            |mount: &compute::VolumeMount| metadata.volumes.get(&mount.name).is_some_and(|it| it.replicas() > 1);
+        let tie = spec.no_failover(compute::LEASE_NODES_MIN, is_replicated);
         match tie.filter(|_| self.failover == Some(Failover::Yes)) {
             Some(tie) => Err(OpError::field("failover", format!("is not possible for this VM: {tie}"))),
             None => Ok(spec),

@@ -26,7 +26,7 @@ pub(crate) fn operation() -> Operation<Ports> {
     let route = (Method::Post, "/v1/volumes/{name}/clone");
     Operation::streaming("volume.clone", "Copy a volume or a snapshot to a new volume", route, run)
         .docs(
-            "The new volume is on the same node and independent of the original, whose VM may keep running. \
+            "The new volume is on the same node, or has as many replicas. It is independent of the original, whose VM may keep running. \
              Reports progress until the copy is complete; it continues if the caller leaves.",
         )
         .examples(&[

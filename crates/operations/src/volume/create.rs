@@ -22,8 +22,11 @@ struct Input {
     /// Its size, such as 512M or 20G. It takes only as much space as it has data.
     #[serde(default = "size")]
     size: String,
-    /// The node that stores it, by name or id. By default the one with the most free space.
+    /// The node that stores a local volume, by name or id. By default the one with the most free space.
     node: Option<String>,
+    /// On how many nodes it is stored; 3 outlive the loss of one. By default 1 with `--node`, else `volume.default.replicas`.
+    #[schemars(range(min = 1, max = 5))]
+    replicas: Option<u8>,
     /// The project to which it belongs: `project delete --volumes` deletes it.
     #[schemars(length(min = 1, max = 48))]
     project: Option<String>,
@@ -40,12 +43,13 @@ pub(crate) fn operation() -> Operation<Ports> {
     let route = (Method::Post, "/v1/volumes");
     Operation::new("volume.create", "Create a volume", route, run)
         .docs(
-            "A volume is a disk with an ext4 file system that outlives VMs. It is stored on one node and not \
-             replicated; VMs that have it run on that node. Attach it with `vm create --volume NAME:/PATH`.",
+            "A volume is a disk with an ext4 file system that outlives VMs. A local one is stored on one node, and its VMs run \
+             there. With `--replicas 3`, they continue on another node when theirs fails. Attach it with `vm create --volume NAME:/PATH`.",
         )
         .examples(&[
             Example { command: "muster volume create data", says: "10 GiB, wherever there is most room" },
             Example { command: "muster volume create data --size 200G --node node2", says: "200 GiB on node2" },
+Example { command: "muster volume create data --replicas 3", says: "it outlives the loss of a node" },
         ])
         .changes_state(Permission::Operate, Idempotency::Keyed)
         .positional_names(&["name"])
@@ -59,11 +63,27 @@ async fn run(call: Call<Ports>, input: Input) -> Result<VolumeView, OpError> {
     }
     let owner = input.project.map(|project| owner(&call, project, input.cache)).transpose()?;
     let metadata = latest(&call).await?;
+    let replicas = replicas(&metadata, input.replicas.or(input.cache.then_some(1)), input.node.is_some())?;
     let node = match &input.node {
         Some(wanted) => find_node(&metadata, wanted)?,
         None => choose_node(&call, &metadata).await?,
     };
-    Task::begin(call, &input.name, VolumeChange::Create { node, size_mib, owner }).await?.finish().await?.view()
+    Task::begin(call, &input.name, VolumeChange::Create { node, size_mib, owner, replicas })
+        .await?
+        .finish()
+        .await?
+        .view()
+}
+
+/// The replicas of a new volume; `None` for a local one.
+pub(super) fn replicas(metadata: &Metadata, wanted: Option<u8>, names_node: bool) -> Result<Option<u8>, OpError> {
+    let default =
+        if names_node { 1 } else { metadata.cluster_number(&metadata::cluster_settings::VOLUME_REPLICAS) as u8 };
+    match wanted.unwrap_or(default) {
+        1 => Ok(None),
+        _ if names_node => Err(OpError::field("node", "is only for a local volume: muster places replicas itself")),
+        replicas => Ok(Some(replicas)),
+    }
 }
 
 pub(super) fn owner(call: &Call<Ports>, project: String, is_cache: bool) -> Result<VolumeOwner, OpError> {
@@ -75,7 +95,7 @@ pub(super) fn owner(call: &Call<Ports>, project: String, is_cache: bool) -> Resu
 }
 
 /// Of the nodes that answer, the one with the most free space; one that can run VMs if there is any.
-pub(super) async fn choose_node(call: &Call<Ports>, metadata: &Metadata) -> Result<NodeId, OpError> {
+pub(crate) async fn choose_node(call: &Call<Ports>, metadata: &Metadata) -> Result<NodeId, OpError> {
     let deadline = fan_out_deadline(call);
     let mut asked = Vec::new();
     for (&node, record) in &metadata.nodes {

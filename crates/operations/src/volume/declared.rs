@@ -22,6 +22,9 @@ struct Entry {
     name: String,
     size: Option<String>,
     node: Option<String>,
+    /// An existing volume keeps its replicas unless this is given.
+    #[schemars(range(min = 1, max = 5))]
+    replicas: Option<u8>,
     /// `node` is only a preference: another one is used if there is no such node, or if the volume exists elsewhere.
     #[serde(default)]
     node_optional: bool,
@@ -39,9 +42,10 @@ fn export(call: &Call<Ports>, metadata: &Metadata) -> Vec<Value> {
         |it: &&VolumeRecord| call.principal.sees(&it.name) && !it.is_cache() && unusable(call, metadata, it).is_none();
     // The record does not say whether somebody chose the node.
     let entry = |it: &VolumeRecord| {
+        let node = it.local_node().map(|node| node_name(metadata, node));
         concise(json!({
-            "name": it.name, "size": size(it.size_mib), "node": node_name(metadata, it.node), "node_optional": true,
-            "project": it.project(),
+            "name": it.name, "size": size(it.size_mib), "node": node, "node_optional": node.as_ref().map(|_| true),
+            "replicas": it.replication.map(|it| it.replicas), "project": it.project(),
         }))
     };
     metadata.volumes.values().filter(is_shown).map(entry).collect()
@@ -63,6 +67,7 @@ fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Res
     let mut entry: Entry = typed(entry)?;
     require(&planner.call.principal, Role::Operator, &entry.name)?;
     let exists = planner.state.volumes.contains_key(&entry.name);
+    entry.node.take_if(|_| entry.node_optional && entry.replicas > Some(1));
     let passed_over =
         entry.node.take_if(|wanted| entry.node_optional && (exists || find_node(&planner.state, wanted).is_err()));
     change.add_notes(
@@ -76,9 +81,14 @@ fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Res
         return Err(OpError::failed_precondition(format!("its state is {state}"))
             .hint(format!("after `muster volume delete {}`, the file creates an empty one", entry.name)));
     }
-    if node.is_some_and(|node| node != volume.node) {
+    let replicas = entry.replicas.unwrap_or(volume.replicas());
+    super::create::replicas(&planner.state, Some(replicas), node.is_some())?;
+    if replicas != volume.replicas() {
+        convert(planner, change, &volume, replicas, node)?;
+    } else if node.is_some_and(|node| node != volume.node) {
         let place = node_name(&planner.state, volume.node);
-        return Err(OpError::field("node", format!("cannot be changed: the volume is on {place}")));
+        return Err(OpError::field("node", format!("cannot be changed: the volume is on {place}"))
+            .hint(format!("`muster volume update {} --node NODE` moves it", entry.name)));
     }
     if let Some(mib) = entry.size.as_deref().map(super::size_mib).transpose()?.filter(|mib| *mib != volume.size_mib) {
         rehearse(planner, &entry.name, VolumeChange::Grow(mib))?;
@@ -88,18 +98,36 @@ fn present(planner: &mut Planner<'_>, change: &mut Change, entry: &Value) -> Res
     Ok(())
 }
 
+fn convert(
+    planner: &mut Planner<'_>,
+    change: &mut Change,
+    volume: &VolumeRecord,
+    replicas: u8,
+    node: Option<NodeId>,
+) -> Result<(), OpError> {
+    let node = node.unwrap_or_else(|| super::update::default_node(&planner.state, volume));
+    rehearse(planner, &volume.name, VolumeChange::Convert { replicas, node })?;
+    change.compare(&json!({ "replicas": volume.replicas() }), &json!({ "replicas": replicas }));
+    change.add_notes((replicas.min(volume.replicas()) == 1).then(|| "its VMs stop while it is copied".to_owned()));
+    let node = (replicas == 1).then(|| node.0.to_string());
+    change.step("volume.update", concise(json!({ "name": volume.name, "replicas": replicas, "node": node })));
+    Ok(())
+}
+
 fn create(planner: &mut Planner<'_>, change: &mut Change, entry: Entry, node: Option<NodeId>) -> Result<(), OpError> {
     let size_mib = super::size_mib(&entry.size.unwrap_or_else(super::create::size))?;
+    let replicas = super::create::replicas(&planner.state, entry.replicas, node.is_some())?;
     let node = node.or_else(|| node_of_its_vm(planner, &entry.name)).or(planner.volume_node);
     let node = node.ok_or_else(|| OpError::field("node", "cannot be chosen: no active node answers"))?;
     // A caller without a role for the whole project still gets the volume, but it then belongs to no project.
     let owner = entry.project.and_then(|project| super::create::owner(planner.call, project, false).ok());
     let project = owner.as_ref().map(|owner| owner.project.clone());
-    rehearse(planner, &entry.name, VolumeChange::Create { node, size_mib, owner })?;
-    change.compare(&Value::Null, &concise(json!({ "size": size(size_mib), "node": entry.node })));
+    rehearse(planner, &entry.name, VolumeChange::Create { node, size_mib, owner, replicas })?;
+    let node = replicas.is_none().then(|| node.0.to_string());
+    change.compare(&Value::Null, &concise(json!({ "size": size(size_mib), "node": entry.node, "replicas": replicas })));
     change.step(
         "volume.create",
-        concise(json!({ "name": entry.name, "size": size(size_mib), "node": node.0.to_string(), "project": project })),
+        concise(json!({ "name": entry.name, "size": size(size_mib), "node": node, "replicas": replicas, "project": project })),
     );
     Ok(())
 }
@@ -112,7 +140,7 @@ fn node_of_its_vm(planner: &Planner<'_>, volume: &str) -> Option<NodeId> {
     let Planner { state, manifest, .. } = planner;
     let named = |entry: &Value| find_node(state, entry["node"].as_str()?).ok();
     let declared = |name: &str| named(items(&manifest[KIND.list]).find(|entry| name_of(entry) == name)?);
-    let of_volume = |name: &str| state.volumes.get(name).map(|volume| volume.node).or_else(|| declared(name));
+    let of_volume = |name: &str| state.volumes.get(name).and_then(VolumeRecord::local_node).or_else(|| declared(name));
     let vm = ["vms", "apps", "jobs"]
         .into_iter()
         .flat_map(|list| items(&manifest[list]))

@@ -1,10 +1,13 @@
 //! `volume.inspect`: one volume, with its snapshots and files.
 
-use ports::{Ports, VolumeFiles};
+use compute::VolumeRecord;
+use metadata::Metadata;
+use ports::{GetFiles, Ports, VolumeFiles};
 use rpc::{Call, Cell, Column, Example, Method, OpError, Operation, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::replicas::{Reports, VolumeCopy, holders};
 use super::{ByName, VolumeView};
 use crate::common::{age_ms, fan_out_deadline, latest};
 
@@ -16,6 +19,9 @@ pub struct Output {
     stored: Stored,
     /// The oldest first.
     snapshots: Vec<Snapshot>,
+    /// The replicas of a replicated volume.
+    #[serde(default)]
+    copies: Vec<VolumeCopy>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -29,7 +35,7 @@ struct Snapshot {
 
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 struct Stored {
-    /// Its file on its node; null if that does not answer.
+    /// Its file on its node; null if that does not answer, or if it is replicated.
     file: Option<String>,
     /// How much of the node's disk it takes; null also if the file is missing.
     used_mib: Option<u64>,
@@ -40,12 +46,23 @@ const LINES: &[Column] = &[
     Column::plain("state", "/state"),
     Column::plain("reason", "/reason"),
     Column::plain("node", "/node"),
+    Column::plain("replicas", "/replicas"),
     Column { title: "size", pointer: "/size_mib", cell: Cell::Mebibytes },
     Column { title: "used", pointer: "/used_mib", cell: Cell::Mebibytes },
     Column::plain("project", "/project"),
     Column::plain("attached to", "/vms"),
     Column::plain("file", "/file"),
     Column::duration("age", "/age_ms"),
+];
+
+const COPIES: &[Column] = &[
+    Column::plain("REPLICA", "/node"),
+    Column::plain("STATE", "/state"),
+    Column::plain("LEADER", "/leader"),
+    Column::plain("PERCENT", "/percent"),
+    Column::bytes("FETCHED", "/fetched_bytes"),
+    Column::plain("REPAIRED", "/repaired_blocks"),
+    Column::plain("FOLDER", "/folder"),
 ];
 
 const SNAPSHOTS: &[Column] = &[
@@ -68,10 +85,26 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
     let metadata = latest(&call).await?;
     let record = super::find(&metadata, &input.name)?;
-    let silent = super::SilentNodes::among(&call, [record.node].into()).await;
-    let mut volume = super::current_view(&call, &metadata, record, &silent);
+    let reports = Reports::collect(&call, &metadata, vec![record]).await;
+    let mut volume = super::current_view(&call, &metadata, record, &reports);
+    let mut files = match record.replication {
+        Some(_) => replicated_files(&call, &metadata, record).await.into_iter(),
+        None => local_files(&call, record, &mut volume).await.into_iter(),
+    };
+    let stored = files.next().unwrap_or_default();
+    let snapshots = record.snapshots.iter().map(|snapshot| Snapshot {
+        name: snapshot.name.clone(),
+        size_mib: snapshot.size_mib,
+        age_ms: age_ms(&call, snapshot.created),
+        stored: files.next().unwrap_or_default(),
+    });
+    Ok(Output { volume, stored, snapshots: snapshots.collect(), copies: reports.copies(&metadata, record) })
+}
+
+/// The volume's own file comes before those of its snapshots.
+async fn local_files(call: &Call<Ports>, record: &VolumeRecord, volume: &mut VolumeView) -> Vec<Stored> {
     let ask = VolumeFiles { volume: record.id, snapshots: record.snapshots.iter().map(|it| it.id).collect() };
-    let answer = call.context.hosts.call(record.node, fan_out_deadline(&call), ask).await;
+    let answer = call.context.hosts.call(record.node, fan_out_deadline(call), ask).await;
     match &answer {
         Err(error) if volume.reason.is_empty() => volume.reason.clone_from(&error.message),
         Ok(files) if volume.state == "ready" && files.first().is_some_and(|file| file.used_bytes.is_none()) => {
@@ -80,22 +113,23 @@ async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
         }
         _ => {}
     }
-    let mut files = answer
+    answer
         .into_iter()
         .flatten()
-        .map(|file| Stored { file: Some(file.path), used_mib: file.used_bytes.map(|bytes| bytes.div_ceil(1 << 20)) });
-    let stored = files.next().unwrap_or_default();
-    let snapshots = record.snapshots.iter().map(|snapshot| Snapshot {
-        name: snapshot.name.clone(),
-        size_mib: snapshot.size_mib,
-        age_ms: age_ms(&call, snapshot.created),
-        stored: files.next().unwrap_or_default(),
-    });
-    Ok(Output { volume, stored, snapshots: snapshots.collect() })
+        .map(|file| Stored { file: Some(file.path), used_mib: file.used_bytes.map(|bytes| bytes.div_ceil(1 << 20)) })
+        .collect()
+}
+
+async fn replicated_files(call: &Call<Ports>, metadata: &Metadata, record: &VolumeRecord) -> Vec<Stored> {
+    let nodes = Vec::from_iter(std::collections::BTreeSet::from_iter(holders(metadata, record)));
+    let files = crate::usage::ask(call, metadata, nodes, GetFiles { with_journal: false }).await;
+    let used_mib = |group| Some(files.values().filter_map(|it| it.replicas.get(&group)).max()?.div_ceil(1 << 20));
+    record.groups().map(|group| Stored { file: None, used_mib: used_mib(group) }).collect()
 }
 
 fn text(output: Output) -> String {
-    let record = human::record_of(LINES, &output);
-    let table = if output.snapshots.is_empty() { String::new() } else { human::table_of(SNAPSHOTS, &output.snapshots) };
-    format!("{}\n\n{table}", record.trim_end()).trim_end().to_owned()
+    let mut parts = vec![human::record_of(LINES, &output)];
+    parts.extend(output.copies.first().map(|_| human::table_of(COPIES, &output.copies)));
+    parts.extend(output.snapshots.first().map(|_| human::table_of(SNAPSHOTS, &output.snapshots)));
+    Vec::from_iter(parts.iter().map(|part| part.trim_end())).join("\n\n")
 }

@@ -19,7 +19,7 @@ struct Output {
 struct ListedVolume {
     #[serde(flatten)]
     volume: VolumeView,
-    /// The space that it takes on its node, with its snapshots; null if the node does not tell.
+    /// The space that it takes on one node, with its snapshots; null if the node does not tell.
     used_bytes: Option<u64>,
 }
 
@@ -31,6 +31,7 @@ const COLUMNS: &[Column] = &[
     Column::bytes("USED", "/used_bytes"),
     Column::plain("SNAPSHOTS", "/snapshot_count"),
     Column::plain("VMS", "/vms"),
+    Column::plain("REPLICAS", "/replicas"),
     Column::duration("AGE", "/age_ms"),
     Column::plain("REASON", "/reason"),
 ];
@@ -49,18 +50,20 @@ pub(crate) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: ListInput) -> Result<Output, OpError> {
     let metadata = input.read(&call).await?;
-    let nodes: std::collections::BTreeSet<_> = metadata.volumes.values().map(|volume| volume.node).collect();
-    let files =
-        crate::usage::ask(&call, &metadata, Vec::from_iter(nodes.clone()), ports::GetFiles { with_journal: false });
-    let (silent, files) = futures::join!(super::SilentNodes::among(&call, nodes), files);
+    let nodes: std::collections::BTreeSet<_> =
+        metadata.volumes.values().flat_map(|volume| super::replicas::holders(&metadata, volume)).collect();
+    let files = crate::usage::ask(&call, &metadata, Vec::from_iter(nodes), ports::GetFiles { with_journal: false });
+    let reports = super::Reports::collect(&call, &metadata, metadata.volumes.values().collect());
+    let (reports, files) = futures::join!(reports, files);
     let listed = |volume: VolumeView| {
-        let files = files.get(&metadata.volumes[&volume.name].node);
-        ListedVolume { used_bytes: files.and_then(|files| files.volumes.get(&volume.id).copied()), volume }
+        let record = &metadata.volumes[&volume.name];
+        let used = super::replicas::holders(&metadata, record).filter_map(|node| files.get(&node)?.of_volume(record));
+        ListedVolume { used_bytes: used.max(), volume }
     };
     let (volumes, next) = input.page(
         metadata.volumes.range(input.range()),
         |name| call.principal.sees(name),
-        |_, volume| Some(listed(super::current_view(&call, &metadata, volume, &silent))),
+        |_, volume| Some(listed(super::current_view(&call, &metadata, volume, &reports))),
     );
     Ok(Output { volumes, next })
 }

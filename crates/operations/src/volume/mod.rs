@@ -8,11 +8,13 @@ pub(crate) mod delete_snapshot;
 pub(crate) mod grow;
 pub(crate) mod inspect;
 pub(crate) mod list;
+mod replicas;
 pub(crate) mod restore;
 pub(crate) mod snapshot;
 mod task;
 #[cfg(test)]
 mod tests;
+mod update;
 pub(crate) mod wait;
 
 use compute::{VmDesired, VolumeRecord};
@@ -23,8 +25,8 @@ use rpc::{Call, OpError, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use self::replicas::Reports;
 use crate::common::{age_ms, latest};
-use crate::silent_nodes::SilentNodes;
 
 pub(crate) fn operations() -> Vec<rpc::Operation<ports::Ports>> {
     vec![
@@ -37,6 +39,7 @@ pub(crate) fn operations() -> Vec<rpc::Operation<ports::Ports>> {
         list::operation(),
         restore::operation(),
         snapshot::operation(),
+        update::operation(),
         wait::operation(),
     ]
 }
@@ -65,14 +68,21 @@ struct BySnapshot {
 pub struct VolumeView {
     name: String,
     id: u64,
-    /// `ready`, `creating`, `cloning`, `growing`, `snapshotting`, `restoring`, `deleting-snapshot`, `deleting`, `failed`
+    /// `ready`, `creating`, `cloning`, `growing`, `snapshotting`, `restoring`, `moving`, `deleting-snapshot`, `deleting`, `failed`
     /// (it could not be created), `unreachable` (its node does not answer) or `lost` (its node was removed).
+    /// A replicated one may be `degraded` (it lacks a replica), `stalled` (it lacks a majority) or `damaged`.
     /// `inspect` also knows `missing` (its file is gone).
     pub state: String,
     /// What went wrong, if anything.
     reason: String,
-    /// The node that has its files.
+    /// The node that has its files, or that leads its replicas.
     node: String,
+    /// How many replicas it is to have; 1 for a local volume.
+    #[serde(default)]
+    replicas: u8,
+    /// All nodes that store it.
+    #[serde(default)]
+    nodes: Vec<String>,
     /// How long that node has been unreachable; null if it answers, or if that time is unknown.
     pub unreachable_ms: Option<u64>,
     size_mib: u64,
@@ -93,7 +103,7 @@ fn view(call: &Call<Ports>, metadata: &Metadata, volume: &VolumeRecord) -> Volum
     let failure = volume.failure.as_ref().filter(|failure| Some(failure.task) > volume.succeeded);
     let failure = failure.map_or("", |failure| &failure.reason);
     let (state, reason) = match volume.change() {
-        _ if metadata.volume_is_lost(volume) => ("lost", "its node was removed from the cluster"),
+        _ if metadata.volume_is_lost(volume) => ("lost", volume.cause_of_loss()),
         Some(change) => (change.state(), ""),
         None if volume.succeeded.is_none() => ("failed", failure),
         None if failure.is_empty() && volume.unclean.is_some() => {
@@ -102,12 +112,18 @@ fn view(call: &Call<Ports>, metadata: &Metadata, volume: &VolumeRecord) -> Volum
         None => ("ready", failure),
     };
     let departed = metadata.departed.get(&volume.node).map(|node| node.name.clone());
+    let node = departed.unwrap_or_else(|| node_name(metadata, volume.node));
+    let mut nodes: Vec<_> = replicas::records(metadata, volume).iter().map(|it| node_name(metadata, it.node)).collect();
+    nodes.extend(volume.local_node().map(|_| node.clone()));
+    nodes.sort();
     VolumeView {
         name: volume.name.clone(),
         id: volume.id,
         state: state.into(),
         reason: reason.to_owned(),
-        node: departed.unwrap_or_else(|| node_name(metadata, volume.node)),
+        node,
+        replicas: volume.replicas(),
+        nodes,
         unreachable_ms: None,
         size_mib: volume.size_mib,
         vms: metadata
@@ -123,16 +139,23 @@ fn view(call: &Call<Ports>, metadata: &Metadata, volume: &VolumeRecord) -> Volum
     }
 }
 
-/// The same, with what is known of the volume's node now. A change that waits for the node keeps its name.
-fn current_view(call: &Call<Ports>, metadata: &Metadata, volume: &VolumeRecord, silent: &SilentNodes) -> VolumeView {
-    let recorded = view(call, metadata, volume);
-    let Some(silence) = silent.get(metadata, volume.node) else { return recorded };
+/// The same, with what is known of the volume's nodes now. A change that waits for them keeps its name.
+fn current_view(call: &Call<Ports>, metadata: &Metadata, volume: &VolumeRecord, reports: &Reports) -> VolumeView {
+    let mut recorded = view(call, metadata, volume);
+    if let Some(leader) = reports.leader(volume) {
+        recorded.node = node_name(metadata, leader);
+    }
+    let problem = match volume.local_node() {
+        Some(node) => reports.silent.get(metadata, node).map(|silence| ("unreachable", silence.reason, silence.ms)),
+        None => reports.problem(metadata, volume).map(|(problem, reason)| (problem.as_str(), reason, None)),
+    };
+    let Some((problem, reason, unreachable_ms)) = problem else { return recorded };
     let state = match recorded.state.as_str() {
         "lost" | "failed" => return recorded,
-        "ready" => "unreachable",
+        "ready" => problem,
         changing => changing,
     };
-    VolumeView { state: state.into(), reason: silence.reason, unreachable_ms: silence.ms, ..recorded }
+    VolumeView { state: state.into(), reason, unreachable_ms, ..recorded }
 }
 
 pub(crate) fn find<'a>(metadata: &'a Metadata, name: &str) -> Result<&'a VolumeRecord, OpError> {
@@ -167,5 +190,7 @@ fn size_mib(size: &str) -> Result<u64, OpError> {
 /// Such as `volume data is created: 10 GiB on node1`.
 fn summary(volume: VolumeView, what: &str) -> String {
     let name = human::one_line(&volume.name);
-    format!("volume {name} {what}: {} on {}", human::mebibytes(volume.size_mib), human::one_line(&volume.node))
+    let nodes = if volume.replicas > 1 { volume.nodes.join(", ") } else { volume.node };
+    let caveat = if volume.replicas == 2 { "; it stalls while either is down, so prefer 3 replicas" } else { "" };
+    format!("volume {name} {what}: {} on {}{caveat}", human::mebibytes(volume.size_mib), human::one_line(&nodes))
 }

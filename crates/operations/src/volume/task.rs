@@ -75,7 +75,7 @@ impl Task {
         if self.wait(self.call.clock.now().mono.plus(STEP)).await? {
             return Ok(Step { done: true, percent: Some(100), volume: self.view().ok() });
         }
-        let (node, now) = (super::find(&self.metadata, &self.name)?.node, self.call.clock.now().mono);
+        let (node, now) = (super::find(&self.metadata, &self.name)?.worker(), self.call.clock.now().mono);
         let percent = self.call.context.hosts.call(node, now.plus(STEP), VolumeProgress(self.id)).await.ok();
         if percent.is_some() {
             *heard = now;
@@ -93,7 +93,7 @@ impl Task {
                 return Err(OpError::new(failure.code, format!("volume {}: {}", self.name, failure.reason)));
             }
             if self.metadata.volume_is_lost(volume) {
-                let message = format!("volume {} is lost: its node was removed from the cluster", self.name);
+                let message = format!("volume {} is lost: {}", self.name, volume.cause_of_loss());
                 return Err(OpError::failed_precondition(message));
             }
             if volume.task.as_ref().is_none_or(|task| task.id != self.id) {
@@ -108,7 +108,7 @@ impl Task {
     }
 
     fn unfinished(&self, code: ErrorCode, what: &str) -> OpError {
-        let node = self.metadata.volumes.get(&self.name).map(|volume| node_name(&self.metadata, volume.node));
+        let node = self.metadata.volumes.get(&self.name).map(|volume| node_name(&self.metadata, volume.worker()));
         let message =
             format!("the change of volume {} is recorded, but {} {what}", self.name, node.unwrap_or_default());
         OpError::new(code, message).hint(format!("it continues; `muster volume wait {}` follows it", self.name))

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::{ErrorCode, NodeId};
-use compute::VolumeChange;
+use compute::{VolumeChange, VolumeStep};
 use metadata::{Command, CommandResult, Metadata};
 use ports::Core;
 use serde_json::{Value, json};
@@ -24,7 +24,7 @@ fn finish(world: &World, name: &str, task: u64) {
 /// Volume `a` with the snapshot `old` on node1, volume `b` on node2.
 fn world() -> Arc<World> {
     let world = World::new(2);
-    let create = |node| VolumeChange::Create { node: NodeId(node), size_mib: 64, owner: None };
+    let create = |node| VolumeChange::Create { node: NodeId(node), size_mib: 64, owner: None, replicas: None };
     for (name, change) in [("a", create(1)), ("b", create(2)), ("a", VolumeChange::Snapshot("old".into()))] {
         finish(&world, name, ask(&world, name, change).unwrap());
     }
@@ -127,4 +127,51 @@ fn a_node_cannot_leave_with_volumes_and_loses_them_if_removed() {
     refused(world.value("vm.create", json!({ "name": "x", "volume": ["b:/b"] })), "is lost");
     world.value("volume.delete", json!({ "name": "b" })).unwrap();
     assert!(!Core::metadata(&*world).volumes.contains_key("b"));
+}
+
+/// Does what the worker of a task that copies does, and returns the id of its draft.
+fn draft(world: &World, name: &str, task: u64) -> u64 {
+    let step = VolumeStep::Draft(Core::metadata(world).volumes[name].worker());
+    world.apply(Command::AdvanceVolumeTask { name: name.into(), task, step });
+    Core::metadata(world).applied
+}
+
+fn adopt(world: &World, name: &str, task: u64, draft: u64) -> CommandResult {
+    world.apply(Command::AdvanceVolumeTask { name: name.into(), task, step: VolumeStep::Adopt(draft) })
+}
+
+#[test]
+fn only_the_last_attempt_of_a_conversion_counts() {
+    let world = world();
+    let groups = || Core::metadata(&*world).partitions.keys().filter(|group| group.is_volume()).count();
+    refused(ask(&world, "a", VolumeChange::Convert { replicas: 3, node: NodeId(1) }), "3 replicas need 3 nodes");
+    let task = ask(&world, "a", VolumeChange::Convert { replicas: 2, node: NodeId(1) }).unwrap();
+    let [first, second] = [(); 2].map(|()| draft(&world, "a", task));
+    assert_eq!(groups(), 2, "one for the volume, and one for its snapshot");
+    assert!(matches!(adopt(&world, "a", task, first), CommandResult::Refused { .. }));
+    assert_eq!(inspect(&world, "a")["state"], "moving");
+    adopt(&world, "a", task, second);
+    assert_eq!(inspect(&world, "a")["nodes"], json!(["node1", "node2"]));
+    assert!(Core::metadata(&*world).volumes_on(NodeId(1)).map(|it| it.is_leftover()).eq([true]));
+    ask(&world, "a", VolumeChange::Delete).unwrap();
+    assert_eq!(groups(), 0);
+}
+
+#[test]
+fn a_replicated_volume_shows_what_it_lacks() {
+    let world = World::new(3);
+    let task = ask(&world, "a", VolumeChange::Create { node: NodeId(1), size_mib: 64, owner: None, replicas: Some(3) })
+        .unwrap();
+    adopt(&world, "a", task, draft(&world, "a", task));
+    assert_eq!(inspect(&world, "a")["state"], "ready");
+    refused(world.items("volume.update", json!({ "name": "a", "node": "2" })), "only for a local volume");
+    refused(
+        world.value("volume.create", json!({ "name": "b", "node": "2", "replicas": 3 })),
+        "only for a local volume",
+    );
+    for (node, state) in [(3, "degraded"), (2, "stalled")] {
+        world.mood(node, crate::testing::Mood::Fails("it is down"));
+        let volume = inspect(&world, "a");
+        assert_eq!([&volume["state"], &volume["copies"][node as usize - 1]["state"]], [state, "unreachable"]);
+    }
 }

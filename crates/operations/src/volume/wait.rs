@@ -21,9 +21,9 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, input: ByName) -> Result<Typed<Step>, OpError> {
     let metadata = latest(&call).await?;
     let volume = super::find(&metadata, &input.name)?;
-    let silent = super::SilentNodes::among(&call, [volume.node].into()).await;
-    let now = super::current_view(&call, &metadata, volume, &silent);
-    if now.state == "unreachable" {
+    let reports = super::Reports::collect(&call, &metadata, vec![volume]).await;
+    let now = super::current_view(&call, &metadata, volume, &reports);
+    if matches!(now.state.as_str(), "unreachable" | "stalled") {
         let message = format!("volume {} is not ready: {}", now.name, now.reason);
         return Err(OpError::new(base::ErrorCode::Unreachable, message).hint("start that node again"));
     }

@@ -37,6 +37,19 @@ pub struct FileUsage {
     pub images: BTreeMap<String, u64>,
     #[n(3)]
     pub journal_bytes: u64,
+    /// The images of replicated volumes and of their snapshots.
+    #[n(4)]
+    #[cbor(default)]
+    pub replicas: BTreeMap<base::GroupId, u64>,
+}
+
+impl FileUsage {
+    /// The space that a volume takes on the node, with its snapshots.
+    #[must_use]
+    pub fn of_volume(&self, volume: &compute::VolumeRecord) -> Option<u64> {
+        let replicas = volume.groups().filter_map(|group| self.replicas.get(&group));
+        replicas.chain(self.volumes.get(&volume.id)).copied().reduce(|sum, bytes| sum + bytes)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode, Serialize, Deserialize, JsonSchema)]

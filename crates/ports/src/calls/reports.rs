@@ -150,6 +150,10 @@ pub struct HealthReport {
     #[n(9)]
     #[cbor(default)]
     pub expiring_secrets: BTreeMap<String, (Wall, Wall)>,
+    /// Its running replicas of volumes.
+    #[n(10)]
+    #[cbor(default)]
+    pub volumes: BTreeMap<GroupId, volume::Status>,
 }
 
 impl HealthReport {

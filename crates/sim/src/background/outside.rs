@@ -14,6 +14,7 @@ use super::streams::Links;
 use super::twins::{ErlangNodes, Host, StoreFiles};
 use crate::check::background::{
     Alerts, Backups, Holders, Images, OwnTopics, Webhooks, alerts, apps, images, jobs, own_topics, queue, sleep,
+    volumes,
 };
 use crate::time::{Nanos, ms};
 
@@ -43,6 +44,7 @@ pub struct Outside {
     pub alerts: Alerts,
     pub apps: apps::Apps,
     pub visits: sleep::Visits,
+    pub volume: volumes::Volume,
     pub queue: queue::Queue,
     /// The input of each guest that has got records.
     pub inputs: BTreeMap<base::VmId, Vec<u8>>,
@@ -92,6 +94,7 @@ impl Shared {
             alerts: Alerts::default(),
             apps: apps::Apps::default(),
             visits: sleep::Visits::default(),
+            volume: volumes::Volume::default(),
             queue: queue::Queue::default(),
             inputs: BTreeMap::new(),
             backups: Backups::default(),

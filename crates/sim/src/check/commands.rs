@@ -81,7 +81,8 @@ impl Commands {
     /// Whether a partition existed and was deleted.
     #[must_use]
     pub fn is_deleted(&self, group: GroupId) -> bool {
-        self.last().is_some_and(|state| group.0 <= state.groups_given_out() && !state.partitions.contains_key(&group))
+        self.last()
+            .is_some_and(|state| group.serial() <= state.groups_given_out() && !state.partitions.contains_key(&group))
     }
 
     /// A client asks once for a token with this hash.

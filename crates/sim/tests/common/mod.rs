@@ -18,6 +18,7 @@ pub fn config(me: Member, formation: Formation, incarnation: u64) -> CoreConfig 
         formation,
         engines: engine::Engines::ONE,
         engine: engine::EngineId::FIRST,
+        has_volume_journal: false,
         incarnation: Incarnation(incarnation),
         seed: 1,
         segment_bytes: 1 << 20,

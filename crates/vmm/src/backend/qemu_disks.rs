@@ -10,6 +10,8 @@ use crate::disks::Disk;
 
 /// A second monitor, through which QEMU is handed the files that it copies disks and state to.
 pub(crate) const DISKS_SOCKET: &str = "disks.sock";
+/// Requests wait ten years for the server. An error would make the guest's file system read-only.
+const EXPORT: &str = ",file.driver=nbd,file.reconnect-delay=315360000,file.server.type=unix,file.server.path=";
 /// Disks take PCI slots from here on, so that their number does not change the name of the network interface.
 const FIRST_SLOT: usize = 0x10;
 
@@ -82,7 +84,8 @@ fn drive(disk: &Disk, limits: &HostLimits) -> OsString {
         text += ",cache=unsafe";
     }
     if let Some(volume) = &disk.volume {
-        text += &format!(",node-name={},file.locking=on", volume_node(volume.id));
+        text +=
+            &format!(",node-name={}{}", volume_node(volume.id), if disk.is_export { "" } else { ",file.locking=on" });
     }
     let rates = [("bps", limits.io_bytes_per_second), ("iops", limits.io_operations_per_second)];
     text.extend(rates.iter().filter_map(|(unit, rate)| rate.map(|rate| format!(",throttling.{unit}-total={rate}"))));
@@ -93,7 +96,7 @@ fn drive(disk: &Disk, limits: &HostLimits) -> OsString {
     if let (Some(extent), None) = (disk.extent, &disk.backing) {
         text += &part("", extent);
     }
-    let mut drive = OsString::from(text + ",file.driver=file,file.filename=");
+    let mut drive = OsString::from(text + if disk.is_export { EXPORT } else { ",file.driver=file,file.filename=" });
     drive.push(escaped(&disk.path));
     if let Some(backing) = &disk.backing {
         drive.push(",backing.driver=qcow2");

@@ -25,7 +25,7 @@ impl CopyProgress {
         self.0.load(Ordering::Relaxed)
     }
 
-    pub(super) fn set(&self, done: u64, total: u64) {
+    pub fn set(&self, done: u64, total: u64) {
         self.0.store((done.saturating_mul(100) / total.max(1)).min(100) as u8, Ordering::Relaxed);
     }
 }

@@ -1,4 +1,4 @@
-//! The file of a volume that comes from a backup.
+//! The files of a volume that comes from a backup or from other nodes, or goes to them.
 
 use std::fs::File;
 use std::io;
@@ -22,12 +22,42 @@ pub struct IncomingVolume {
 }
 
 impl Vmm {
+    /// Opens a snapshot, or the volume itself once no guest has it open.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub async fn open_volume(&self, id: u64, snapshot: Option<u64>) -> io::Result<File> {
+        let path = self.host.volumes.file(id, snapshot);
+        if snapshot.is_none() {
+            super::store::wait_closed(&path).await?;
+        }
+        File::open(path)
+    }
+
+    /// A nameless file with an empty file system.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub async fn format_volume(&self, id: u64, bytes: u64) -> io::Result<File> {
+        let root = &self.host.volumes.root;
+        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(root)?;
+        let path = tempfile::TempPath::try_from_path(root.join(format!("empty-{id}")))?;
+        files::create_ext4(&path, bytes, true).await?;
+        File::open(&path)
+    }
+
     /// Begins the file of a new volume of `bytes`, of which `data_bytes` may take space.
     ///
     /// # Errors
     /// The disk's.
-    pub async fn receive_volume(&self, id: u64, bytes: u64, data_bytes: u64) -> io::Result<IncomingVolume> {
-        let (directory, disk) = (self.host.volumes.directory(id), self.host.volumes.file(id, None));
+    pub async fn receive_volume(
+        &self,
+        id: u64,
+        snapshot: Option<u64>,
+        bytes: u64,
+        data_bytes: u64,
+    ) -> io::Result<IncomingVolume> {
+        let (directory, disk) = (self.host.volumes.directory(id), self.host.volumes.file(id, snapshot));
         std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
         files::check_space(&directory, data_bytes)?;
         let partial = directory.join("partial");

@@ -11,6 +11,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use base::VmId;
+use compute::VolumeWork;
 use guest_protocol::{Answer, Refusal, Request};
 use serde_json::{Value, json};
 use tokio::sync::OwnedMutexGuard;
@@ -46,6 +47,31 @@ pub(super) struct Writer<'a> {
     job: String,
 }
 
+impl Vmm {
+    /// Freezes or thaws the file system on a replicated volume, if a guest here writes to it.
+    pub async fn set_frozen(&self, work: &VolumeWork, is_frozen: bool) {
+        let Holder::Writer(writer) = Writer::find(self, &work.users, work.source.id).await else { return };
+        let (volume, limit_ms) = (writer.index, FROZEN_MAX.as_millis() as u64);
+        if let Err(refusal) = writer
+            .call_guest(if is_frozen { Request::Freeze { volume, limit_ms } } else { Request::Thaw { volume } })
+            .await
+        {
+            tracing::warn!(vm = %writer.vm, reason = refusal.message, "the copy lacks what the guest had not synced");
+        }
+    }
+
+    /// Shows such a guest that the volume has grown.
+    pub async fn announce_size(&self, work: &VolumeWork, bytes: u64) {
+        let Holder::Writer(mut writer) = Writer::find(self, &work.users, work.volume.id).await else { return };
+        match timeout(STEP_WITHIN, writer.resize_export(work.volume.id, bytes)).await {
+            Ok(Ok(())) => writer.grow_file_system(bytes).await,
+            outcome => {
+                tracing::warn!(vm = %writer.vm, ?outcome, "the guest sees the volume's new size at its next start")
+            }
+        }
+    }
+}
+
 impl<'a> Writer<'a> {
     /// Asks the hypervisors, because a VM's settings may have changed since it started.
     pub(super) async fn find(vmm: &'a Vmm, users: &[VmId], id: u64) -> Holder<'a> {
@@ -75,10 +101,25 @@ impl<'a> Writer<'a> {
         let bytes = bytes.max(disk.metadata()?.len());
         self.monitor.execute("block_resize", json!({ "device": self.device(), "size": bytes })).await?;
         files::sync(disk).await?;
+        self.grow_file_system(bytes).await;
+        Ok(())
+    }
+
+    /// QEMU refuses the new size until it has connected again, which it does only for a request.
+    async fn resize_export(&mut self, id: u64, bytes: u64) -> io::Result<()> {
+        let read = json!({ "command-line": format!("qemu-io {} \"read -q 0 4k\"", self.device()) });
+        while self.monitor.execute("block_resize", json!({ "device": self.device(), "size": bytes })).await.is_err() {
+            self.vmm.host.volumes.exports.hang_up(id);
+            tokio::time::sleep(POLL).await;
+            self.monitor.execute("human-monitor-command", read.clone()).await?;
+        }
+        Ok(())
+    }
+
+    async fn grow_file_system(&self, bytes: u64) {
         if let Err(refusal) = self.call_guest(Request::Grow { volume: self.index, bytes }).await {
             tracing::warn!(vm = %self.vm, reason = refusal.message, "the volume's file system grows at the next start");
         }
-        Ok(())
     }
 
     pub(super) async fn copy(&mut self, disk: &Path, target: &Path, progress: &CopyProgress) -> io::Result<()> {

@@ -4,6 +4,7 @@
 //! last gets its name only once it is complete and synced.
 
 mod copy;
+mod exports;
 mod files;
 mod incoming;
 mod live;
@@ -21,6 +22,8 @@ use std::path::{Path, PathBuf};
 use compute::ImageKind;
 
 pub use self::copy::CopyProgress;
+pub(crate) use self::exports::Export;
+pub use self::exports::VolumeServer;
 pub use self::incoming::IncomingVolume;
 pub(crate) use self::root::has_kept_root;
 use self::store::Reservation;
@@ -63,6 +66,8 @@ pub(crate) struct Disk {
     /// It is discarded when the guest ends, so it is never synced.
     pub(crate) ephemeral: bool,
     pub(crate) volume: Option<Reservation>,
+    /// `path` is the socket of an NBD server.
+    pub(crate) is_export: bool,
 }
 
 impl Disk {
@@ -82,6 +87,7 @@ impl Disk {
             extent: None,
             ephemeral: false,
             volume: None,
+            is_export: false,
         }
     }
 }
@@ -108,7 +114,11 @@ pub(crate) async fn prepare(host: &Host, spec: &StartVm, image: Option<&Path>) -
     let mut mounts: Vec<_> = options.disks.volumes.iter().enumerate().collect();
     mounts.sort_by_key(|(_, mount)| mount.id);
     for (index, mount) in mounts {
-        let attached = host.volumes.attach(mount, &format!("vol{index}")).await;
+        let serial = format!("vol{index}");
+        let attached = match spec.volumes.iter().position(|grant| grant.volume == mount.id) {
+            Some(number) => host.volumes.attach_export(spec.volumes[number], number, &serial).await,
+            None => host.volumes.attach(mount, &serial).await,
+        };
         disks.push(attached.map_err(|error| DiskError::Volume { name: mount.name.clone(), error })?);
     }
     Ok(disks)

@@ -21,6 +21,7 @@ use rustix::io::Errno;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
 
+use super::exports::Exports;
 use super::{Disk, files};
 
 /// How long a VM from which a volume was detached may take to stop.
@@ -29,6 +30,7 @@ pub(super) const POLL: Duration = Duration::from_millis(20);
 
 pub(crate) struct VolumeStore {
     pub(super) root: PathBuf,
+    pub(crate) exports: Exports,
     locks: Mutex<BTreeMap<Key, Arc<tokio::sync::Mutex<()>>>>,
 }
 
@@ -53,7 +55,7 @@ impl VolumeStore {
     }
 
     pub(crate) fn new(root: PathBuf) -> VolumeStore {
-        VolumeStore { root, locks: Mutex::default() }
+        VolumeStore { root, exports: Exports::new(), locks: Mutex::default() }
     }
 
     pub(super) fn directory(&self, id: u64) -> PathBuf {
@@ -76,6 +78,23 @@ impl VolumeStore {
             locks.entry(key).or_default().clone()
         };
         lock.lock_owned().await
+    }
+
+    /// A replicated volume as a disk. Waits until it answers.
+    pub(super) async fn attach_export(
+        &self,
+        grant: compute::VolumeGrant,
+        number: usize,
+        serial: &str,
+    ) -> io::Result<Disk> {
+        self.exports.server().await.await_available(grant).await?;
+        let volume = Some(self.reserve(grant.volume).await);
+        Ok(Disk {
+            read_only: !grant.writes,
+            volume,
+            is_export: true,
+            ..Disk::writable(crate::shim::exports::path(number), serial)
+        })
     }
 
     /// The volume as a disk. Waits for a copy that is being made of it.

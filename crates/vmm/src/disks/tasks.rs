@@ -115,6 +115,7 @@ impl Job<'_> {
                 files::remove(&self.snapshot_file(snapshot)?).await?;
                 files::unless_missing(files::sync(&self.directory).await)
             }
+            VolumeChange::Convert { .. } => unreachable!("a conversion is no task of one host"),
             VolumeChange::Delete => {
                 files::unless_missing(store::wait_closed(&disk).await)?;
                 files::unless_missing(tokio::fs::remove_dir_all(&self.directory).await)?;
@@ -168,13 +169,15 @@ mod tests {
 
     async fn run(vmm: &Vmm, task: u64, change: VolumeChange) -> Result<(), (ErrorCode, String)> {
         let volume = VolumeRecord {
+            replication: None,
+            draft: None,
             owner: None,
             id: 1,
             name: "data".into(),
             node: NodeId(1),
             size_mib: 16,
             created: Wall(0),
-            snapshots: vec![VolumeSnapshot { id: 2, name: "old".into(), size_mib: 16, created: Wall(0) }],
+            snapshots: vec![VolumeSnapshot { id: 2, name: "old".into(), size_mib: 16, created: Wall(0), group: None }],
             task: None,
             failure: None,
             succeeded: (task > 1).then_some(1),
@@ -195,7 +198,8 @@ mod tests {
             file.write_all_at(&[new], 0).unwrap();
             old[0]
         };
-        let create = || run(&vmm, 1, VolumeChange::Create { node: NodeId(1), size_mib: 16, owner: None });
+        let create =
+            || run(&vmm, 1, VolumeChange::Create { node: NodeId(1), size_mib: 16, owner: None, replicas: None });
         let restore = |task| run(&vmm, task, VolumeChange::Restore("old".into()));
         create().await.unwrap();
         swap(1);

@@ -165,6 +165,7 @@ mod tests {
             lease: compute::VmLease::Unlimited,
             cluster_version: base::ClusterVersion::NEWEST,
             is_resumed: false,
+            volumes: Vec::new(),
         };
         for conventions in [None, Some(compute::Conventions::Docker)] {
             let setup = plan(&start, &VmOptions { conventions, ..options.clone() }, "node1").unwrap();

@@ -10,6 +10,7 @@
 //! docs/contribute/design/virtual-machines.md.
 
 mod console;
+pub(crate) mod exports;
 mod fence;
 mod link;
 mod network;
@@ -18,8 +19,8 @@ mod serve;
 
 pub(crate) use link::{Shim, ShimRecord};
 pub(crate) use protocol::Plan;
-pub(crate) use serve::if_present;
 pub use serve::main;
+pub(crate) use serve::{accept, if_present};
 
 /// The first argument with which the muster binary is a shim.
 pub const ARGUMENT: &str = "__vm-shim";

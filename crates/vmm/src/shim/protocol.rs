@@ -25,6 +25,8 @@ pub(crate) struct Plan {
     pub(crate) user: Option<u32>,
     /// Huge pages speed up the memory of a guest. That of a clone is a file, so they would only inflate the hypervisor.
     pub(crate) huge_pages: bool,
+    /// How many replicated volumes the guest has.
+    pub(crate) exports: usize,
 }
 
 /// The answer to a [`Plan`]: the hypervisor's process id, or why there is none.

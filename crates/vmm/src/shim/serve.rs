@@ -78,6 +78,7 @@ impl Server {
         sys::allow_huge_pages(&mut command, plan.huge_pages);
         sys::inherit(&mut command, far_console, CONSOLE_FD)?;
         sys::inherit(&mut command, far_frames, NETWORK_FD)?;
+        super::exports::listen(plan.exports, &mut command)?;
         let lifeline = sys::lifeline(&mut command, LIFELINE_FD)?;
         user::restrict_children()?;
         let hypervisor = tokio::process::Command::from(command)
@@ -139,7 +140,7 @@ pub(super) fn register(stream: StdStream) -> io::Result<UnixStream> {
     UnixStream::from_std(stream)
 }
 
-pub(super) async fn accept(listener: &UnixListener) -> UnixStream {
+pub(crate) async fn accept(listener: &UnixListener) -> UnixStream {
     loop {
         match listener.accept().await {
             Ok((stream, _)) => return stream,

@@ -144,7 +144,7 @@ impl<'a> Planner<'a> {
                 Err(reason) => plan.notes.push(format!("{reason}; restore it with `--topic` and `--as`")),
             }
         }
-        for (name, _) in self.saved.volumes.iter().filter(|(_, volume)| !volume.is_cache()) {
+        for (name, _) in self.saved.volumes.iter().filter(|(_, volume)| !volume.is_cache() && !volume.is_leftover()) {
             let Some((record, file)) = self.volume(name) else {
                 plan.notes.push(format!("volume {name} is not in the backup"));
                 continue;

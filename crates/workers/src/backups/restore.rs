@@ -76,9 +76,25 @@ impl Restore<'_> {
         let objects =
             (self.plan.vms.len() + self.plan.apps.len() + self.plan.jobs.len() + self.saved.attachments.len()) as u32;
         self.backups.change(BackupChange::Publish { job: self.job, backup: backup.clone(), objects }).await?;
+        self.await_replication().await;
         self.note_what_remains();
         let done = self.progress.done(format!("{} is restored from backup {backup}", self.subject()));
         Ok(BackupStep { backup: Some(view(self.summary.clone(), self.repository.is_encrypted())), ..done })
+    }
+
+    /// Replicated volumes are restored as local ones, and then converted.
+    async fn await_replication(&self) {
+        let context = &self.backups.context;
+        for volume in self.plan.volumes.values() {
+            let (name, Some(replication)) = (&volume.name, volume.record.replication) else { continue };
+            self.progress.begin(format!("replicating volume {name}"));
+            context.until(|state| !state.volumes.get(name).is_some_and(compute::VolumeRecord::is_converting)).await;
+            if let Some(failure) = context.metadata().volumes.get(name).and_then(|it| it.failure.as_ref()) {
+                let command = format!("muster volume update {name} --replicas {}", replication.replicas);
+                self.progress
+                    .note(format!("volume {name} is restored as a local one ({}); run `{command}`", failure.reason));
+            }
+        }
     }
 
     async fn copy_data(&self) -> Result<()> {
@@ -132,10 +148,11 @@ impl Restore<'_> {
         let mut volume_ids = VolumeIds::new();
         for (old_id, volume) in &self.plan.volumes {
             let size_mib = volume.file.bytes >> 20;
+            let replicas = volume.record.replication.map(|it| it.replicas);
             // A copy under another name must not be deleted with the project.
             let owner = volume.record.owner.clone().filter(|_| volume.name == volume.record.name);
             let id = self
-                .stage(RestorePart::Volume { name: volume.name.clone(), node: volume.node, size_mib, owner })
+                .stage(RestorePart::Volume { name: volume.name.clone(), node: volume.node, size_mib, owner, replicas })
                 .await?;
             volume_ids.insert(*old_id, id);
         }

@@ -95,8 +95,10 @@ impl Backups {
     }
 
     async fn delete_leftover_snapshot(&self, metadata: &Metadata) -> Result<()> {
-        let leftover =
-            metadata.volumes_on(self.context.me()).find(|it| it.task.is_none() && it.snapshot(SNAPSHOT).is_some());
+        let leads = self.context.node.leading_term(GroupId::META).is_some();
+        let mut own =
+            metadata.volumes.values().filter(|it| it.local_node().map_or(leads, |node| node == self.context.me()));
+        let leftover = own.find(|it| it.task.is_none() && it.snapshot(SNAPSHOT).is_some());
         let Some(name) = leftover.map(|volume| volume.name.clone()) else { return Ok(()) };
         if self.latest().await?.backups.job.is_none() {
             self.commit(Command::ChangeVolume { name, change: VolumeChange::DeleteSnapshot(SNAPSHOT.into()) }).await?;

@@ -28,8 +28,11 @@ impl Backups {
         progress: &Progress,
     ) -> Result<Option<SavedFile>> {
         progress.begin(format!("taking a snapshot of volume {}", volume.name));
+        if volume.is_leftover() {
+            return Ok(None);
+        }
         if self.context.metadata().volume_is_lost(volume) {
-            progress.flaw(format!("volume {} is not saved: its node was removed from the cluster", volume.name));
+            progress.flaw(format!("volume {} is not saved: {}", volume.name, volume.cause_of_loss()));
             return Ok(None);
         }
         let Some(current) = self.await_idle(volume).await? else { return Ok(None) };
@@ -47,7 +50,12 @@ impl Backups {
             return Ok(None);
         };
         progress.begin(format!("saving volume {}", volume.name));
-        let download = self.download(volume.node, Source::Snapshot { volume: volume.id, snapshot }).await?;
+        // It may have been converted since the backup began.
+        let Some(current) = self.await_idle(volume).await? else { return Ok(None) };
+        let download = match current.snapshot(SNAPSHOT).and_then(|it| it.group) {
+            Some(group) => crate::volumes::mirror::read(&self.context, group).await?,
+            None => self.download(current.node, Source::Snapshot { volume: volume.id, snapshot }).await?,
+        };
         let file = save_file(download, writer, progress).await?;
         self.change_volume(volume, VolumeChange::DeleteSnapshot(SNAPSHOT.into())).await?;
         Ok(Some(file))
@@ -83,13 +91,13 @@ impl Backups {
             let Some(current) = metadata.volumes.get(&volume.name).filter(|it| it.id == volume.id) else {
                 return Ok(None);
             };
-            if self.context.is_up(volume.node) && !metadata.volume_is_lost(volume) {
+            if current.local_node().is_none_or(|node| self.context.is_up(node)) && !metadata.volume_is_lost(current) {
                 if current.task.is_none() {
                     return Ok(Some(current.clone()));
                 }
                 node_seen = self.context.now().mono;
             } else if self.context.elapsed(node_seen) > PATIENCE {
-                let node = self.name_of(volume.node);
+                let node = self.name_of(current.node);
                 let message = format!("{node} does not answer; `--without-volumes` saves everything else");
                 return Err(Failure::new(ErrorCode::Unreachable, message));
             }

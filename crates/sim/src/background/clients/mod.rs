@@ -15,6 +15,7 @@ mod queries;
 mod queue;
 mod sleep;
 mod topics;
+mod volumes;
 mod webhooks;
 mod writers;
 
@@ -37,6 +38,10 @@ pub fn start(cfg: &crate::SimConfig, outside: &Shared, tasks: &mut Tasks) {
     if cfg.apps {
         tasks.spawn(apps::deploy(client()).boxed());
         tasks.spawn(apps::connect(client()).boxed());
+        return;
+    }
+    if cfg.volumes {
+        tasks.spawn(volumes::run(client()).boxed());
         return;
     }
     if cfg.sleep {

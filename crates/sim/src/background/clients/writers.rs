@@ -80,7 +80,7 @@ pub async fn write_volume(client: Client) {
                 }
             });
         } else if let Some(node) = client.some_member() {
-            let change = VolumeChange::Create { node, size_mib: 16, owner: None };
+            let change = VolumeChange::Create { node, size_mib: 16, owner: None, replicas: None };
             client.command(Command::ChangeVolume { name: VOLUME.into(), change }).await;
         }
         client.pause(5, 50).await;

@@ -53,7 +53,10 @@ impl SparseFile {
     }
 
     fn write(&mut self, mut block: Block) {
-        block.data.truncate(block.data.iter().position(|byte| *byte == 0).unwrap_or(block.data.len()));
+        // The search by whole sectors is much faster.
+        let sectors = block.data.chunks(512).rposition(|sector| sector != [0; 512]).map_or(0, |last| last + 1);
+        block.data.truncate(sectors * 512);
+        block.data.truncate(block.data.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1));
         if !block.data.is_empty() {
             self.blocks.insert(block.offset, block.data);
         }
@@ -123,16 +126,16 @@ impl Files for HostFiles {
         self.disk(move |host| self.outgoing(host.images.get(&image.digest))).await
     }
 
-    async fn open_snapshot(&self, volume: u64, snapshot: u64) -> Result<Box<dyn OutgoingFile>> {
-        self.disk(move |host| self.outgoing(host.volumes.get(&(volume, Some(snapshot))))).await
+    async fn open_volume(&self, volume: u64, snapshot: Option<u64>) -> Result<Box<dyn OutgoingFile>> {
+        self.disk(move |host| self.outgoing(host.volumes.get(&(volume, snapshot)))).await
     }
 
     async fn create_image(&self, image: ImageRef, _: u64) -> Result<Box<dyn IncomingFile>> {
         self.incoming(FileName::Image(image.digest), image.bytes).await
     }
 
-    async fn create_volume(&self, id: u64, bytes: u64, _: u64) -> Result<Box<dyn IncomingFile>> {
-        self.incoming(FileName::Volume(id), bytes).await
+    async fn create_volume(&self, id: u64, snapshot: Option<u64>, bytes: u64, _: u64) -> Result<Box<dyn IncomingFile>> {
+        self.incoming(FileName::Volume(id, snapshot), bytes).await
     }
 }
 
@@ -155,7 +158,10 @@ impl Volumes for HostFiles {
                     host.volumes.remove(&(id, Some(snapshot_id(name).ok_or_else(missing)?)));
                 }
                 VolumeChange::Delete => host.volumes.retain(|(volume, _), _| *volume != id),
-                VolumeChange::Clone { .. } | VolumeChange::Grow(_) | VolumeChange::Restore(_) => {
+                VolumeChange::Clone { .. }
+                | VolumeChange::Grow(_)
+                | VolumeChange::Restore(_)
+                | VolumeChange::Convert { .. } => {
                     unreachable!("no simulated client asks for that")
                 }
             }
@@ -163,6 +169,17 @@ impl Volumes for HostFiles {
         };
         self.disk(change).await
     }
+
+    async fn format(&self, _: u64, bytes: u64) -> Result<Box<dyn OutgoingFile>> {
+        self.disk(|_| self.outgoing(Some(&SparseFile { length: bytes, ..SparseFile::default() }))).await
+    }
+
+    /// Simulated guests do not cooperate.
+    async fn set_frozen(&self, _: &VolumeWork, _: bool) {}
+
+    async fn announce_size(&self, _: &VolumeWork, _: u64) {}
+
+    fn note_progress(&self, _: u64, _: u64, _: u64) {}
 
     fn list(&self) -> BTreeMap<u64, String> {
         self.outside.lock().host(self.node).volumes.keys().map(|(id, _)| (*id, id.to_string())).collect()
@@ -189,7 +206,7 @@ impl OutgoingFile for Outgoing {
 
 enum FileName {
     Image(String),
-    Volume(u64),
+    Volume(u64, Option<u64>),
 }
 
 struct Incoming {
@@ -214,7 +231,7 @@ impl IncomingFile for Incoming {
                     return Err(Failure::new(ErrorCode::InvalidArgument, "its copy is damaged"));
                 }
                 FileName::Image(digest) => host.images.insert(digest, file),
-                FileName::Volume(id) => host.volumes.insert((id, None), file),
+                FileName::Volume(id, snapshot) => host.volumes.insert((id, snapshot), file),
             };
             Ok(())
         };

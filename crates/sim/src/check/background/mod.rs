@@ -12,6 +12,7 @@ pub mod own_topics;
 pub mod queue;
 pub mod sleep;
 pub mod tables;
+pub mod volumes;
 pub mod webhooks;
 
 pub use alerts::Alerts;

@@ -1,0 +1,154 @@
+//! The condition of replicated volumes. Alerts and `volume inspect` both show it.
+
+use base::{GroupId, NodeId};
+use compute::VolumeRecord;
+use metadata::AlertSeverity::{Critical, Warning};
+use metadata::{Alert, Metadata, ReplicaRecord};
+use rpc::human::count;
+use volume::{Status, Trouble};
+
+use crate::Facts;
+use crate::kinds::alert;
+
+/// What a node tells of its replica.
+#[derive(Clone, Copy)]
+pub enum Sighting<'a> {
+    Silent,
+    Starting,
+    Running(&'a Status),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReplicaState {
+    Ready,
+    Unreachable,
+    Starting,
+    CatchingUp(u8),
+    Rebuilding(u8),
+    Failing(Trouble),
+    Leaving,
+}
+
+impl ReplicaState {
+    #[must_use]
+    pub fn of(replica: &ReplicaRecord, sighting: Sighting<'_>) -> ReplicaState {
+        match sighting {
+            Sighting::Silent => ReplicaState::Unreachable,
+            Sighting::Running(Status { trouble: Some(trouble), .. }) => ReplicaState::Failing(trouble.clone()),
+            _ if replica.retired => ReplicaState::Leaving,
+            Sighting::Starting => ReplicaState::Starting,
+            Sighting::Running(status) if !replica.voter => {
+                ReplicaState::Rebuilding(status.catch_up_percent.unwrap_or(0))
+            }
+            Sighting::Running(status) => status.catch_up_percent.map_or(ReplicaState::Ready, ReplicaState::CatchingUp),
+        }
+    }
+
+    #[must_use]
+    pub fn as_str(&self) -> &'static str {
+        match self {
+            ReplicaState::Ready => "ready",
+            ReplicaState::Unreachable => "unreachable",
+            ReplicaState::Starting => "starting",
+            ReplicaState::CatchingUp(_) => "catching-up",
+            ReplicaState::Rebuilding(_) => "rebuilding",
+            ReplicaState::Failing(_) => "failing",
+            ReplicaState::Leaving => "leaving",
+        }
+    }
+
+    /// Why the replica on that node confirms no writes.
+    fn flaw(&self, node: &str) -> Option<String> {
+        match self {
+            ReplicaState::Ready | ReplicaState::Leaving => None,
+            ReplicaState::Unreachable => Some(format!("{node} does not answer")),
+            ReplicaState::Starting => Some(format!("{node} is starting its replica")),
+            ReplicaState::CatchingUp(percent) => Some(format!("{node} is catching up ({percent}%)")),
+            ReplicaState::Rebuilding(percent) => Some(format!("{node} is building a replica ({percent}%)")),
+            ReplicaState::Failing(trouble) => Some(format!("{node} takes no writes, as {trouble}")),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VolumeProblem {
+    /// No majority confirms writes, so its guest waits.
+    Stalled,
+    /// Some blocks have no sound copy.
+    Damaged,
+    /// It has fewer working replicas than it should.
+    Degraded,
+}
+
+impl VolumeProblem {
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            VolumeProblem::Stalled => "stalled",
+            VolumeProblem::Damaged => "damaged",
+            VolumeProblem::Degraded => "degraded",
+        }
+    }
+
+    /// The worst problem of a volume, with its reason.
+    pub fn of<'a>(
+        metadata: &Metadata,
+        volume: &VolumeRecord,
+        sight: impl Fn(NodeId, GroupId) -> Sighting<'a>,
+    ) -> Option<(VolumeProblem, String)> {
+        let record = metadata.partitions.get(&volume.group()?)?;
+        let flaw =
+            |it: &ReplicaRecord| ReplicaState::of(it, sight(it.node, record.group)).flaw(metadata.member_name(it.node));
+        let voters = || record.replicas.iter().filter(|it| it.voter);
+        let working = voters().filter(|it| flaw(it).is_none()).count();
+        let mut reasons = vec![format!("{working} of {} replicas work", volume.replicas())];
+        reasons.extend(record.replicas.iter().filter_map(flaw));
+        if 2 * working <= voters().count() {
+            return Some((VolumeProblem::Stalled, reasons.join("; ")));
+        }
+        let lost = |group: GroupId| {
+            let each = metadata.partitions.get(&group)?.replicas.iter().map(|it| sight(it.node, group));
+            each.map(|it| if let Sighting::Running(status) = it { status.lost_blocks } else { 0 })
+                .max()
+                .filter(|it| *it > 0)
+        };
+        if let Some((group, blocks)) = volume.groups().find_map(|group| Some((group, lost(group)?))) {
+            let snapshot = volume.snapshots.iter().find(|it| it.group == Some(group));
+            let place = snapshot.map(|it| format!(" in snapshot {}", it.name)).unwrap_or_default();
+            return Some((
+                VolumeProblem::Damaged,
+                format!("no replica has a sound copy of {}{place}", count(blocks as usize, "block")),
+            ));
+        }
+        (working < volume.replicas().into()).then(|| (VolumeProblem::Degraded, reasons.join("; ")))
+    }
+}
+
+pub(crate) fn volume_problems(facts: &Facts<'_>) -> Vec<Alert> {
+    let sight = |node, group| match facts.reports.get(&node).and_then(|report| report.volumes.get(&group)) {
+        Some(status) => Sighting::Running(status),
+        None if facts.silent.contains(&node) => Sighting::Silent,
+        None => Sighting::Starting,
+    };
+    let one = |volume: &VolumeRecord| {
+        let (name, (problem, reason)) = (&volume.name, VolumeProblem::of(facts.metadata, volume, sight)?);
+        let (severity, remedy) = match problem {
+            VolumeProblem::Stalled => (
+                Critical,
+                "its guest waits until most of these nodes work again; if they are gone for good, see `muster recover`"
+                    .into(),
+            ),
+            VolumeProblem::Damaged => {
+                (Critical, "reading there fails; restore a snapshot or a backup, and check the disks".into())
+            }
+            VolumeProblem::Degraded => {
+                (Warning, format!("repair or replace the node; `muster volume inspect {name}` shows the progress"))
+            }
+        };
+        let state = problem.as_str();
+        Some(alert(&format!("volume_{state}"), name, severity, &format!("volume {name} is {state}: {reason}"), &remedy))
+    };
+    let mut alerts: Vec<_> = facts.metadata.volumes.values().filter_map(one).collect();
+    alerts.sort_by_key(|alert| alert.severity != Critical);
+    alerts
+}

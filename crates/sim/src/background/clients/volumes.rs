@@ -1,0 +1,170 @@
+//! The owner of a replicated volume (`--volumes`). It moves its guest from node to node without stopping the old one, and has
+//! the volume grown, copied, restored and converted meanwhile.
+
+mod guest;
+
+use std::collections::BTreeMap;
+
+use base::{ClusterVersion, ErrorCode, GroupId};
+use compute::{VolumeChange, VolumeGrant, VolumeRecord};
+use engine::{Reply, Request};
+use futures::{FutureExt, TryFutureExt};
+use metadata::{Command, CommandResult, OnceKey};
+use workers::ports::Node;
+
+use self::guest::{Guest, judge};
+use super::Client;
+use crate::check::background::volumes::{SERVED, Value};
+
+const NAME: &str = "database";
+const SNAPSHOT: &str = "earlier";
+
+struct Owner {
+    client: Client,
+    guests: u64,
+    snapshot: BTreeMap<u64, Value>,
+}
+
+pub async fn run(client: Client) {
+    if !client.await_version(ClusterVersion::V5).await {
+        return;
+    }
+    let mut owner = Owner { client, guests: 0, snapshot: BTreeMap::new() };
+    while !owner.client.is_closing() {
+        match owner.client.state().volumes.get(NAME).cloned() {
+            Some(volume) if volume.group().is_some() => owner.act(&volume).await,
+            other => owner.replicate(other).await,
+        }
+    }
+    owner.stop_guests().await;
+}
+
+impl Owner {
+    fn volume(&self) -> Option<VolumeRecord> {
+        self.client.state().volumes.get(NAME).cloned()
+    }
+
+    /// Usually three, if there are so many nodes.
+    fn replicas(&self) -> u8 {
+        let wanted = [2, 3, 3, 3, 3, 5][self.client.below(6) as usize];
+        self.client.state().staying().count().clamp(2, wanted) as u8
+    }
+
+    /// Takes a step towards a replicated volume.
+    async fn replicate(&mut self, volume: Option<VolumeRecord>) {
+        self.client.pause(100, 300).await;
+        let Some(node) = self.client.some_member() else { return };
+        let is_alone = self.client.state().staying().count() < 2;
+        match volume {
+            None => {
+                self.client.lock().volume.restore(&BTreeMap::new());
+                self.change(VolumeChange::Create { node, size_mib: 16, owner: None, replicas: Some(self.replicas()) })
+                    .await
+            }
+            Some(volume) if is_alone || volume.succeeded.is_none() || self.client.state().volume_is_lost(&volume) => {
+                self.change(VolumeChange::Delete).await
+            }
+            Some(_) => self.change(VolumeChange::Convert { replicas: self.replicas(), node }).await,
+        };
+    }
+
+    async fn act(&mut self, volume: &VolumeRecord) {
+        self.start_guest(volume).await;
+        self.client.pause(50, 2_000).await;
+        let Some(node) = self.client.some_member().filter(|_| !self.client.lock().calm) else { return };
+        match (self.client.below(16), volume.snapshots.is_empty()) {
+            (0, _) => drop(self.change(VolumeChange::Grow(volume.size_mib + 1)).await),
+            (1, _) => drop(self.change(VolumeChange::Convert { replicas: self.replicas(), node }).await),
+            (2..5, true) => self.take_snapshot().await,
+            (2, false) => drop(self.change(VolumeChange::DeleteSnapshot(SNAPSHOT.into())).await),
+            (3 | 4, false) => {
+                self.stop_guests().await;
+                if self.change(VolumeChange::Restore(SNAPSHOT.into())).await {
+                    self.client.lock().volume.restore(&self.snapshot);
+                    self.client.count("volumes restored");
+                }
+            }
+            (5, _) => {
+                self.stop_guests().await;
+                for node in [node].into_iter().chain(self.client.some_member()) {
+                    if self.change(VolumeChange::Convert { replicas: 1, node }).await {
+                        self.client.count("volumes made local or moved");
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn grant(&mut self, group: GroupId, writes: bool) -> VolumeGrant {
+        self.guests += 1;
+        VolumeGrant { volume: 0, group, revision: self.guests, writes }
+    }
+
+    async fn start_guest(&mut self, volume: &VolumeRecord) {
+        let (grant, outside) = (self.grant(volume.group().expect("it is replicated"), true), self.client.0.clone());
+        let start = self.client.on_some_node(move |node| async move {
+            node.port.spawn(
+                Guest::attach(outside, node.services.context.clone(), grant).and_then(Guest::work).map(drop).boxed(),
+            );
+        });
+        start.await;
+    }
+
+    /// Runs a guest on some node, until one gets to its end.
+    async fn visit<T: Send + 'static, F>(&mut self, group: GroupId, writes: bool, work: fn(Guest) -> F) -> T
+    where
+        F: Future<Output = workers::Result<T>> + Send + 'static,
+    {
+        self.client.with(|outside| outside.awaited.insert(SERVED, format!("group {group} cannot be read")));
+        loop {
+            let (grant, outside) = (self.grant(group, writes), self.client.0.clone());
+            let visit = self
+                .client
+                .on_some_node(move |node| Guest::attach(outside, node.services.context.clone(), grant).and_then(work));
+            if let Some(Ok(outcome)) = visit.await {
+                return outcome;
+            }
+        }
+    }
+
+    /// A last guest fences the others, and settles what they have left.
+    async fn stop_guests(&mut self) {
+        if let Some(group) = self.volume().and_then(|volume| volume.group()) {
+            self.visit(group, true, |guest| async move { guest.verify().await }).await;
+        }
+    }
+
+    async fn take_snapshot(&mut self) {
+        self.client.lock().volume.begin_snapshot();
+        self.change(VolumeChange::Snapshot(SNAPSHOT.into())).await;
+        self.snapshot.clear();
+        if let Some(group) = self.volume().and_then(|volume| volume.snapshot(SNAPSHOT)?.group) {
+            self.snapshot = self.visit(group, false, Guest::content).await;
+            self.client.count("snapshots compared");
+        }
+        judge(&self.client, self.client.with(|outside| outside.volume.end_snapshot(&self.snapshot)));
+    }
+
+    /// Returns whether the change has succeeded.
+    async fn change(&self, change: VolumeChange) -> bool {
+        let client = &self.client;
+        let key = OnceKey(u128::from(client.below(u64::MAX)).to_le_bytes());
+        let command = Command::Once { key, command: Box::new(Command::ChangeVolume { name: NAME.into(), change }) };
+        let task = loop {
+            let request = Request::Command(command.clone());
+            match client.on_some_node(|node| async move { node.port.ask(GroupId::META, request).await }).await {
+                Some(Ok(Reply::Command { result: CommandResult::VolumeTask { task }, .. })) => break task,
+                Some(Ok(_)) => return false,
+                Some(Err(error)) if error.code == ErrorCode::FailedPrecondition => return false,
+                _ => client.pause(20, 100).await,
+            }
+        };
+        let pending = |state: &metadata::Metadata| {
+            let volume = state.volumes.get(NAME).filter(|it| it.task.is_some() && !state.volume_is_lost(it))?;
+            Some(format!("its task does not end: {volume:?}"))
+        };
+        client.eventually(SERVED, |outside| pending(&outside.state)).await;
+        self.volume().is_some_and(|volume| volume.succeeded == Some(task))
+    }
+}

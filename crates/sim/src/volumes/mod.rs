@@ -1,0 +1,148 @@
+//! The images of replicated volumes. They share the faults of their node's disk, and also stick, fill up and rot by themselves.
+
+mod files;
+
+use std::collections::BTreeMap;
+
+use base::{GroupId, SplitMix64};
+use engine::Event;
+use volume::image::{Done, Op, Result};
+
+use self::files::{Access, Image};
+use crate::check::background::volumes::EQUAL;
+use crate::disk::DiskMood;
+use crate::queue::{Ev, NodeIx};
+use crate::time::{Nanos, ms, us};
+use crate::world::World;
+
+/// An operation takes effect at its start or at its end. In the first case, it has its result.
+type Pending = (Op, Option<Result<Done>>);
+
+/// The images of one machine.
+#[derive(Default)]
+pub struct Images {
+    all: BTreeMap<GroupId, Image>,
+    /// By group and token.
+    under_way: BTreeMap<(GroupId, u64), Pending>,
+    stuck_until: Nanos,
+    full_until: Nanos,
+}
+
+impl Images {
+    /// The operations under way stop halfway.
+    pub fn lose_process(&mut self, loses_power: bool, random: &mut SplitMix64) {
+        for ((group, _), (op, _)) in
+            std::mem::take(&mut self.under_way).into_iter().filter(|(_, (_, result))| result.is_none())
+        {
+            let image = self.all.entry(group).or_default();
+            drop(op.carry_out(&mut Access { image, mood: DiskMood::default(), changes_left: random.below(4) }));
+        }
+        self.all.values_mut().filter(|_| loses_power).for_each(|image| image.lose_power(random));
+    }
+}
+
+impl World {
+    fn image_mood(&self, node: NodeIx) -> DiskMood {
+        let (shared, images) = (self.nodes[node].disk.mood, &self.nodes[node].images);
+        shared.worse(DiskMood { stuck_until: images.stuck_until, full: self.queue.now < images.full_until, ..shared })
+    }
+
+    fn carry_out_on_image(&mut self, node: NodeIx, group: GroupId, op: &Op) -> Result<Done> {
+        let mood = self.image_mood(node);
+        op.carry_out(&mut Access {
+            image: self.nodes[node].images.all.entry(group).or_default(),
+            mood,
+            changes_left: u64::MAX,
+        })
+    }
+
+    pub fn begin_image_op(&mut self, node: NodeIx, group: GroupId, token: u64, op: Op) {
+        if self.finale.began.is_none() {
+            self.strike_image(node, group);
+        }
+        if op == Op::Remove {
+            self.checks.logs.removed(node, group);
+            self.checks.contact.removed(node, group);
+        }
+        let longest = self.image_mood(node).slow + if op == Op::Sync { ms(150) } else { ms(2) };
+        let result = self.random.chance(500_000).then(|| self.carry_out_on_image(node, group, &op));
+        if self.nodes[node].images.under_way.insert((group, token), (op, result)).is_some() {
+            self.fail(
+                "disk operations depend on completions",
+                format!("n{node} uses token {token} of group {group} twice"),
+            );
+        }
+        self.queue
+            .after(self.random.between(us(20), longest), Ev::Image { node, boot: self.nodes[node].boot, group, token });
+    }
+
+    pub fn end_image_op(&mut self, node: NodeIx, boot: u64, group: GroupId, token: u64) {
+        let stuck_until = self.image_mood(node).stuck_until;
+        if stuck_until > self.queue.now {
+            self.queue.at(stuck_until, Ev::Image { node, boot, group, token });
+        } else if self.nodes[node].boot == boot
+            && let Some((op, result)) = self.nodes[node].images.under_way.remove(&(group, token))
+        {
+            let result = result.unwrap_or_else(|| self.carry_out_on_image(node, group, &op));
+            self.tell(node, Event::Image { group, token, result });
+        }
+    }
+
+    /// These faults strike even in a run without others, in which no other group may have an election.
+    fn strike_image(&mut self, node: NodeIx, group: GroupId) {
+        let state = self.checks.commands.last();
+        let is_in_use = state.is_some_and(|state| state.volumes.values().any(|it| it.group() == Some(group)));
+        let may_rot = is_in_use && self.cfg.rots_images() && node == (self.cfg.seed / 2) as usize % self.nodes.len();
+        let (images, until) = (&mut self.nodes[node].images, self.queue.now + ms(self.random.between(500, 5_000)));
+        let fault = match self.random.below(4_000) {
+            0 => {
+                images.stuck_until = until;
+                "stuck-image"
+            }
+            1 => {
+                images.full_until = until;
+                "full-image"
+            }
+            ..50 if may_rot && images.all.entry(group).or_default().rot(&mut self.random).is_some() => "rotten-image",
+            _ => return,
+        };
+        self.trace.node(self.queue.now, node, || format!("has a {fault}"));
+        self.stats.fault(fault);
+    }
+
+    /// Repairs must not hide what replicas have done to themselves.
+    pub fn warned_of_blocks(&mut self, node: NodeIx, what: &str) {
+        if what.contains("differs from") || !self.cfg.rots_images() {
+            self.fail(EQUAL, format!("n{node}: {what}"));
+        }
+        *self
+            .stats
+            .background
+            .entry(if what.contains("are lost") { "blocks lost" } else { "blocks repaired" })
+            .or_default() += 1;
+    }
+
+    /// An image that differs from another one of its group, or that no replica has.
+    pub fn unsettled_image(&self) -> Option<String> {
+        let state = self.checks.commands.last()?;
+        let mut first = BTreeMap::new();
+        for node in self.nodes.iter().filter(|it| !it.retired) {
+            for (group, image) in node.images.all.iter().filter(|(_, image)| image.exists()) {
+                if !state.partitions.get(group).is_some_and(|it| it.replicas.iter().any(|it| it.node == node.id())) {
+                    return Some(format!("n{} still has an image of group {group}", node.ix));
+                }
+                if !first.entry(group).or_insert(image).has_same_blocks(image) {
+                    return Some(format!("the image of group {group} on n{} differs from another", node.ix));
+                }
+            }
+        }
+        None
+    }
+}
+
+impl crate::SimConfig {
+    /// In every second run, the images of one machine rot. In the others, any damage is a mistake.
+    pub(crate) fn rots_images(&self) -> bool {
+        self.seed.is_multiple_of(2)
+    }
+}

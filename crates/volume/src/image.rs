@@ -1,0 +1,256 @@
+//! The format of an image. A node's disk threads and the simulator both run this code, each over its own [`Files`].
+//!
+//! | file | content |
+//! |---|---|
+//! | `disk` | the blocks, as a sparse raw disk |
+//! | `stamps` | for each block: the index of its write (8 bytes), its CRC-32C (4), and the CRC-32C of both and its number (4); zeros for a hole |
+//! | `ahead` | a stamp with the newest index of any block that was copied from another replica |
+//!
+//! Numbers are little-endian. A crash may tear a block from its stamp, and the replay of the log then writes both again.
+
+use std::ops::Range;
+
+use base::simulation::{Plant, planted};
+use bytes::Bytes;
+
+use crate::limits::BLOCK_BYTES;
+use crate::{Content, Run, blocks_of};
+
+const BLOCK: usize = BLOCK_BYTES as usize;
+const STAMP: usize = 16;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum File {
+    Disk,
+    Stamps,
+    Ahead,
+}
+
+impl File {
+    pub const ALL: [File; 3] = [File::Disk, File::Stamps, File::Ahead];
+
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            File::Disk => "disk",
+            File::Stamps => "stamps",
+            File::Ahead => "ahead",
+        }
+    }
+
+    /// Where a block begins in `disk` or `stamps`.
+    #[must_use]
+    pub fn offset(self, block: u64) -> u64 {
+        block * if self == File::Disk { BLOCK_BYTES } else { STAMP as u64 }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Error {
+    /// The host lacks space or descriptors, so the operation is repeated.
+    Full,
+    Io(String),
+}
+
+pub type Result<T = ()> = std::result::Result<T, Error>;
+
+/// The files of one image.
+#[allow(clippy::missing_errors_doc, reason = "all errors are those of the disk")]
+pub trait Files {
+    /// Creates all files empty, with durable names.
+    fn create(&mut self) -> Result;
+    /// Removes them durably, if they exist.
+    fn remove(&mut self) -> Result;
+    fn length(&mut self, file: File) -> Result<u64>;
+    fn set_length(&mut self, file: File, bytes: u64) -> Result;
+    /// `buffer` comes zeroed, and stays so behind the end of the file.
+    fn read(&mut self, file: File, offset: u64, buffer: &mut [u8]) -> Result;
+    fn write(&mut self, file: File, offset: u64, bytes: &[u8]) -> Result;
+    fn punch(&mut self, file: File, bytes: Range<u64>) -> Result;
+    fn sync(&mut self, file: File) -> Result;
+    /// The next read of these bytes is to come from the device.
+    fn uncache(&mut self, _file: File, _bytes: Range<u64>) {}
+    /// Whether the remaining space has to be left to the logs.
+    fn is_short_of_space(&mut self) -> bool;
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// Replaces any earlier image by an empty one.
+    Create,
+    /// Fails unless the image has at least so many blocks.
+    Expect(u64),
+    Grow(u64),
+    Put(Run),
+    /// Notes durably that the following runs may be as new as this index.
+    Ahead(u64),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Op {
+    Write(Vec<Change>),
+    Read(Range<u64>),
+    /// See [`crate::Query::Scan`].
+    Scan {
+        extent: u64,
+        since: u64,
+        is_uncached: bool,
+    },
+    Sync,
+    Remove,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Done {
+    Nothing,
+    /// The answer to a write with [`Change::Expect`]: the content of `ahead`.
+    Ahead(u64),
+    /// The answer to a read without damage.
+    Data(Bytes),
+    Runs(Vec<Run>),
+}
+
+impl Op {
+    /// # Errors
+    /// Those of the disk. A block that cannot be read counts as damaged instead.
+    pub fn carry_out(&self, files: &mut dyn Files) -> Result<Done> {
+        match self {
+            Op::Write(changes) => {
+                let is_short = files.is_short_of_space();
+                changes.iter().try_for_each(|it| change(files, it, is_short))?;
+                if matches!(changes.first(), Some(Change::Expect(_))) {
+                    // A killed process may have left it unsynced.
+                    files.sync(File::Ahead)?;
+                    return ahead(files).map(Done::Ahead);
+                }
+            }
+            Op::Read(blocks) => {
+                let stamps = read(files, File::Stamps, blocks)?;
+                let data = read(files, File::Disk, blocks)?;
+                let runs = verify(blocks.start, &stamps, &data);
+                let is_sound = runs.iter().all(|run| run.content != Content::Damaged);
+                return Ok(if is_sound { Done::Data(data) } else { Done::Runs(runs) });
+            }
+            Op::Scan { extent, since, is_uncached } => {
+                let blocks = blocks_of(*extent);
+                for file in [File::Disk, File::Stamps].into_iter().filter(|_| *is_uncached) {
+                    files.uncache(file, file.offset(blocks.start)..file.offset(blocks.end));
+                }
+                return scan(files, &blocks, *since).map(Done::Runs);
+            }
+            Op::Sync => [File::Disk, File::Stamps].into_iter().try_for_each(|file| files.sync(file))?,
+            Op::Remove => files.remove()?,
+        }
+        Ok(Done::Nothing)
+    }
+}
+
+/// The image mixes moments until its log is applied up to this index.
+///
+/// # Errors
+/// Those of the disk.
+pub fn ahead(files: &mut dyn Files) -> Result<u64> {
+    let mut stored = [0; STAMP];
+    files.read(File::Ahead, 0, &mut stored)?;
+    let index = unstamp(0, &stored).map(|(index, _)| index).or((stored == [0; STAMP]).then_some(0));
+    index.ok_or_else(|| Error::Io("the file `ahead` is damaged".to_owned()))
+}
+
+fn change(files: &mut dyn Files, change: &Change, is_short_of_space: bool) -> Result {
+    match change {
+        Change::Create => files.create(),
+        Change::Expect(blocks) | Change::Grow(blocks) => {
+            [File::Disk, File::Stamps].into_iter().try_for_each(|file| match change {
+                _ if files.length(file)? >= file.offset(*blocks) => Ok(()),
+                Change::Expect(_) => Err(Error::Io(format!("the file `{}` is too short", file.name()))),
+                _ => files.set_length(file, file.offset(*blocks)),
+            })
+        }
+        Change::Ahead(index) => {
+            files.write(File::Ahead, 0, &stamp(0, *index, 0))?;
+            files.sync(File::Ahead)
+        }
+        Change::Put(Run { blocks, content: Content::Hole }) => [File::Disk, File::Stamps]
+            .into_iter()
+            .try_for_each(|file| files.punch(file, file.offset(blocks.start)..file.offset(blocks.end))),
+        Change::Put(Run { blocks, content: Content::Damaged }) => {
+            files.write(File::Stamps, File::Stamps.offset(blocks.start), &[0xff; STAMP].repeat(blocks.clone().count()))
+        }
+        Change::Put(Run { blocks, content: Content::Data { index, bytes } }) => {
+            if is_short_of_space && read(files, File::Stamps, blocks)?.as_chunks().0.contains(&[0; STAMP]) {
+                return Err(Error::Full);
+            }
+            let stamps: Vec<_> = blocks
+                .clone()
+                .zip(bytes.chunks(BLOCK))
+                .map(|(block, data)| stamp(block, *index, crc32c::crc32c(data)))
+                .collect();
+            files.write(File::Disk, File::Disk.offset(blocks.start), bytes)?;
+            files.write(File::Stamps, File::Stamps.offset(blocks.start), stamps.as_flattened())
+        }
+    }
+}
+
+fn stamp(block: u64, index: u64, crc: u32) -> [u8; STAMP] {
+    let fields = u128::from(index) | u128::from(crc) << 64;
+    let own = crc32c::crc32c(&(fields | u128::from(block) << 96).to_le_bytes());
+    (fields | u128::from(own) << 96).to_le_bytes()
+}
+
+/// The index and checksum in a sound stamp of written data.
+fn unstamp(block: u64, stored: &[u8; STAMP]) -> Option<(u64, u32)> {
+    let fields = u128::from_le_bytes(*stored);
+    let (index, crc) = (fields as u64, (fields >> 64) as u32);
+    ((1..u64::MAX).contains(&index) && stamp(block, index, crc) == *stored).then_some((index, crc))
+}
+
+/// What a bad sector withholds is filled with bytes that fail the verification.
+fn read(files: &mut dyn Files, file: File, blocks: &Range<u64>) -> Result<Bytes> {
+    let mut buffer = vec![0; file.offset(blocks.end - blocks.start) as usize];
+    match files.read(file, file.offset(blocks.start), &mut buffer) {
+        Err(Error::Io(_)) => {
+            for (offset, piece) in (file.offset(blocks.start)..).step_by(BLOCK).zip(buffer.chunks_mut(BLOCK)) {
+                if files.read(file, offset, piece).is_err() {
+                    piece.fill(0xff);
+                }
+            }
+        }
+        outcome => outcome?,
+    }
+    Ok(buffer.into())
+}
+
+fn scan(files: &mut dyn Files, blocks: &Range<u64>, since: u64) -> Result<Vec<Run>> {
+    let stamps = read(files, File::Stamps, blocks)?;
+    let is_wanted =
+        |(block, stored): &(u64, &[u8; STAMP])| unstamp(*block, stored).is_none_or(|(index, _)| index > since);
+    let wanted: Vec<u64> = blocks.clone().zip(stamps.as_chunks().0).filter(is_wanted).map(|(block, _)| block).collect();
+    let mut runs = Vec::new();
+    for adjacent in wanted.chunk_by(|block, next| block + 1 == *next) {
+        let first = adjacent[0];
+        let data = read(files, File::Disk, &(first..first + adjacent.len() as u64))?;
+        runs.extend(verify(first, &stamps[(first - blocks.start) as usize * STAMP..], &data));
+    }
+    Ok(runs)
+}
+
+fn verify(first: u64, stamps: &[u8], data: &Bytes) -> Vec<Run> {
+    // A hole has the index 0, and a damaged block has none.
+    let index_of = |((block, stored), data): ((u64, &[u8; STAMP]), &[u8])| match unstamp(block, stored) {
+        Some((index, crc)) => (crc == crc32c::crc32c(data) || planted(Plant::BlocksNotVerified)).then_some(index),
+        None => (*stored == [0; STAMP] && data == [0; BLOCK]).then_some(0),
+    };
+    let indexes: Vec<_> = (first..).zip(stamps.as_chunks().0).zip(data.chunks(BLOCK)).map(index_of).collect();
+    let mut end = 0;
+    let run = |equal: &[Option<u64>]| {
+        let start = end;
+        end += equal.len();
+        let content = match equal[0] {
+            None => Content::Damaged,
+            Some(0) => Content::Hole,
+            Some(index) => Content::Data { index, bytes: data.slice(start * BLOCK..end * BLOCK) },
+        };
+        Run { blocks: first + start as u64..first + end as u64, content }
+    };
+    indexes.chunk_by(PartialEq::eq).map(run).collect()
+}
