@@ -272,6 +272,7 @@ requests! {
         env: &'a [String],
         role: &'a [&'a str],
         publish: &'a [String],
+        volume: &'a [String],
     }
 
     "app.wait" -> AppStep;
@@ -285,6 +286,9 @@ requests! {
 
     "volume.create" -> IgnoredAny;
     struct VolumeCreateCache<'a> { name: &'a str, size: &'a str, project: &'a str, cache: bool }
+
+    "volume.create" -> IgnoredAny;
+    struct VolumeCreateReplicated<'a> { name: &'a str, size: &'a str, replicas: usize }
 
     "volume.delete" -> IgnoredAny;
     struct VolumeDelete<'a> { name: &'a str }

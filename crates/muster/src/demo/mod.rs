@@ -1,6 +1,7 @@
 //! `muster demo`: what muster does, in one command. Three nodes form a cluster, a VM boots, its console is read out of
 //! Kafka by a stock client, and an app takes orders through an update and the death of a node. A query counts them.
 
+mod counter;
 mod orders;
 mod query;
 mod shop;

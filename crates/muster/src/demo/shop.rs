@@ -21,6 +21,7 @@ use crate::requests::{AppDeploy, AppProgress, TopicConsume, TopicCreate};
 pub(super) const APP: &str = "shop";
 const TOPIC: &str = "shop-orders";
 const ROLE: &str = "operator:shop-";
+pub(super) const SERVER: &[&str] = &["httpd", "-f", "-h", "/srv"];
 /// Required of every host for VMs, and static there.
 const BUSYBOX: &str = "/bin/busybox";
 /// The CGI program. It has no password: its VM's role lets it write. A write fails if the partition's leader changes meanwhile,
@@ -80,6 +81,9 @@ impl Demo {
             }
         }
         self.check_topic(&confirmed)?;
+        if let Some(counter) = self.deploy_counter(&image)? {
+            self.show_counter(counter)?;
+        }
         Ok(address)
     }
 
@@ -88,7 +92,7 @@ impl Demo {
         let bin = root.join("bin");
         fs::create_dir_all(&bin)?;
         fs::copy(BUSYBOX, bin.join("busybox"))?;
-        for link in ["cat", "httpd", "ls", "ps", "sh", "wget"].map(|applet| bin.join(applet)) {
+        for link in ["cat", "httpd", "ls", "ps", "sh", "sync", "wc", "wget"].map(|applet| bin.join(applet)) {
             if !link.exists() {
                 symlink("busybox", link)?;
             }
@@ -96,8 +100,10 @@ impl Demo {
         let scripts = root.join("srv/cgi-bin");
         fs::create_dir_all(&scripts)?;
         fs::write(root.join("srv/index.html"), "<a href=\"cgi-bin/order?1\">Order</a>\n")?;
-        fs::write(scripts.join("order"), TAKE_ORDER)?;
-        fs::set_permissions(scripts.join("order"), Permissions::from_mode(0o755))?;
+        for (name, script) in [("order", TAKE_ORDER), ("visit", super::counter::COUNT_VISIT)] {
+            fs::write(scripts.join(name), script)?;
+            fs::set_permissions(scripts.join(name), Permissions::from_mode(0o755))?;
+        }
         crate::image::ensure(&self.cluster.client, &root.to_string_lossy(), self.told.format).map_err(told)
     }
 
@@ -108,10 +114,11 @@ impl Demo {
             image,
             replicas: 2,
             memory_mib: 128,
-            command: &["httpd", "-f", "-h", "/srv"],
+            command: SERVER,
             env: &[format!("VERSION={version}"), format!("TOPIC={TOPIC}")],
             role: &[ROLE],
             publish: &[format!("{address}:80")],
+            volume: &[],
         })
         .map_err(told)?;
         let text = format!("deploying version {version} of app {APP}: 2 replicas with the role {ROLE}");

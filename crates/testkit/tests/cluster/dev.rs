@@ -72,6 +72,8 @@ fn the_demo_greets_shows_the_status_and_stays_until_ctrl_c() {
             "during the update: 0 of",
             "after kill -9",
             "confirmed orders are in",
+            "visitor 3 is counted",
+            "the counter starts on another node",
             if has_engine { "version  node   orders\n" } else { " sql 'select version, node" },
             ": 3 nodes, ",
             "muster vm",
