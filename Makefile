@@ -260,6 +260,7 @@ soak-sim: simulator
 		$(call simulate,10,--seconds 90 --clients 1 --failover); \
 		$(call simulate,20,--seconds 30 --background --batch); \
 		$(call simulate,20,--seconds 60 --clients 0 --background --sleep); \
+		$(call simulate,20,--seconds 30 --clients 1 --background --volumes); \
 		$(call simulate,20,--seconds 30 --background --transactions); \
 		$(call simulate,50,--seconds 30 --background --queries --compaction --transactions); \
 	done; nodes=12; $(call simulate,20,--seconds 30 --clients 4); exit $$failed
@@ -297,6 +298,14 @@ bench-apps: setup
 	command -v nginx >/dev/null && command -v wrk >/dev/null || apt-get install -y -q --no-install-recommends nginx-light wrk
 	$(BUILD_DIST)
 	MUSTER_BIN=$(DIST) $(CARGO) run -p testkit --example apps
+
+## make bench-volumes   replicated volumes beside Ceph, qemu-nbd and a partition; or parts: PARTS="rates faults"
+.PHONY: bench-volumes
+bench-volumes: setup
+	command -v fio >/dev/null && command -v ceph-osd >/dev/null || \
+		apt-get install -y -q --no-install-recommends fio ceph-mon ceph-osd ceph-common
+	$(BUILD_DIST)
+	MUSTER_BIN=$(DIST) $(CARGO) run -p testkit --example volumes -- $(PARTS)
 
 ## make bench-projects   builds, waking and growing; CORPUS=... is a list of Compose files that are also tried
 .PHONY: bench-projects

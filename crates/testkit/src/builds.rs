@@ -24,9 +24,7 @@ const PUSH: &str = r#"push() { skopeo copy -q --dest-tls-verify=false "oci:$IMAG
 /// Outside a network of its own, or if that script has not run.
 pub fn prepare(shell: &Shell) -> anyhow::Result<(Process, Shell)> {
     ensure!(in_own_network(), "this needs a network of its own");
-    let images =
-        std::env::current_exe()?.ancestors().nth(3).context("there is no target directory")?.join("project-images");
-    ensure!(images.join("stamp").exists(), "run `scripts/project-images {}` first", images.display());
+    let images = images()?;
     let settings = format!(
         "export IMAGES='{}' MUSTER_BUILDER=buildkit MUSTER_BUILDER_CONFIG=$PWD/mirror.toml no_proxy='*'",
         images.display()
@@ -36,4 +34,15 @@ pub fn prepare(shell: &Shell) -> anyhow::Result<(Process, Shell)> {
     let registry = shell.start("registry", "exec docker-registry serve registry.yaml")?;
     shell.soon_says("push busybox:latest; echo pushed", "pushed")?;
     Ok((registry, shell))
+}
+
+/// The output of `scripts/project-images`.
+///
+/// # Errors
+/// If that script has not run.
+pub fn images() -> anyhow::Result<std::path::PathBuf> {
+    let images =
+        std::env::current_exe()?.ancestors().nth(3).context("there is no target directory")?.join("project-images");
+    ensure!(images.join("stamp").exists(), "run `scripts/project-images {}` first", images.display());
+    Ok(images)
 }

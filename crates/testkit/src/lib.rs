@@ -33,6 +33,7 @@ mod small_disk;
 mod trickle;
 mod usage;
 mod vm_processes;
+pub mod volumes;
 mod wait;
 pub mod web_load;
 

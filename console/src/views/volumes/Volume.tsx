@@ -1,10 +1,21 @@
 import { type Output, useLive } from "../../api";
 import { Card, type Column, Facts, Loaded, OperationButton, Page, Table } from "../../components";
-import { duration, mebibytes } from "../../format";
+import { bytes, duration, mebibytes } from "../../format";
 import { href, navigate } from "../../router";
 import { actionColumn, Links, numberColumn, State, textColumn } from "../shared";
 
-function Details({ name, snapshots, ...volume }: Output<"volume.inspect">) {
+type Copy = NonNullable<Output<"volume.inspect">["copies"]>[number];
+
+const COPY_COLUMNS: Column<Copy>[] = [
+  textColumn("Node", (it) => it.node),
+  textColumn("State", (it) => it.state, { cell: (it) => <State value={it.state} /> }),
+  textColumn("Role", (it) => (it.leader ? "leader" : "follower")),
+  textColumn("Progress", (it) => (typeof it.percent === "number" ? `${it.percent}%` : it.reason)),
+  numberColumn("Fetched", (it) => it.fetched_bytes, bytes),
+  numberColumn("Repaired blocks", (it) => it.repaired_blocks),
+];
+
+function Details({ name, snapshots, copies = [], ...volume }: Output<"volume.inspect">) {
   type Snapshot = (typeof snapshots)[number];
   const columns: Column<Snapshot>[] = [
     textColumn("Name", (it) => it.name),
@@ -39,6 +50,11 @@ function Details({ name, snapshots, ...volume }: Output<"volume.inspect">) {
       <Card title="Details">
         <Facts facts={facts} />
       </Card>
+      {copies.length > 0 && (
+        <Card title="Replicas">
+          <Table label="Replicas" rows={copies} columns={COPY_COLUMNS} rowKey={(it) => it.node} empty="No replicas" />
+        </Card>
+      )}
       <Card
         title="Snapshots"
         actions={
@@ -59,6 +75,9 @@ export function Volume({ name }: { name: string }) {
     <>
       <OperationButton operation="volume.grow" input={{ name }}>
         Grow
+      </OperationButton>
+      <OperationButton operation="volume.update" input={{ name }}>
+        Replicate or move
       </OperationButton>
       <OperationButton operation="volume.clone" input={{ name }}>
         Clone

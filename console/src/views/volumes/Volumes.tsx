@@ -17,6 +17,7 @@ export function VolumeTable({ vm, mounts }: { vm?: string; mounts?: string[] }) 
       : { title: "Used by", cell: (it) => <Links view="vms" names={it.vms} /> },
     numberColumn("Size", (it) => it.size_mib, mebibytes),
     numberColumn("Used", (it) => it.used_bytes, bytes),
+    numberColumn("Replicas", (it) => it.replicas),
     numberColumn("Snapshots", (it) => it.snapshot_count),
     numberColumn("Age", (it) => it.age_ms, duration),
   ];

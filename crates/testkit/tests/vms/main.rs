@@ -16,6 +16,7 @@ mod jobs;
 mod kernels;
 mod network;
 mod programs;
+mod replicated;
 mod roles;
 mod rounds;
 mod services;

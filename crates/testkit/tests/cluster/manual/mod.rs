@@ -194,6 +194,12 @@ fn vm_disks() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "part of make test-long"]
+fn replicated_volumes() -> anyhow::Result<()> {
+    try_page("replicated_volumes", "docs/guides/replicated-volumes.md")
+}
+
+#[test]
 fn vm_systems() -> anyhow::Result<()> {
     try_page("vm_systems", "docs/guides/vm-systems.md")
 }

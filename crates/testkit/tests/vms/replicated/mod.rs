@@ -1,0 +1,5 @@
+//! Replicated volumes.
+
+mod blocks;
+mod database;
+mod features;
