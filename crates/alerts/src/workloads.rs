@@ -122,7 +122,13 @@ pub(crate) fn lost_volumes(facts: &Facts<'_>) -> Vec<Alert> {
             format!("run `muster volume delete {name}`, and restore it from a backup or from that node's disk");
         alert("volume_lost", name, Critical, &summary, &remedy)
     };
-    facts.metadata.volumes.values().filter(|volume| facts.metadata.volume_is_lost(volume)).map(one).collect()
+    facts
+        .metadata
+        .volumes
+        .values()
+        .filter(|volume| facts.metadata.volume_is_lost(volume) && !volume.is_leftover())
+        .map(one)
+        .collect()
 }
 
 pub(crate) fn beam_problems(facts: &Facts<'_>) -> Vec<Alert> {

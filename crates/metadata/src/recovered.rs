@@ -153,6 +153,9 @@ impl Metadata {
             }
             // A volume counts as lost, and does not begin empty.
             if old.group.is_volume() {
+                if let Some(volume) = old.volume().and_then(|name| self.volumes.get_mut(name)) {
+                    volume.snapshots.retain(|snapshot| snapshot.group != Some(old.group));
+                }
                 self.partitions.remove(&old.group);
                 continue;
             }

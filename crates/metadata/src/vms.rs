@@ -292,7 +292,10 @@ impl Metadata {
         // Change a copy, so that a refusal leaves no trace and unchanged tables keep sharing their structure.
         let mut vm = vm.clone();
         let before = vm.clone();
-        let outcome = change(&mut vm);
+        let mut outcome = change(&mut vm);
+        if crate::volumes::goes_at_once(&before) && vm.desired == compute::VmDesired::Deleted {
+            outcome = Outcome::Gone;
+        }
         assert!(vm.epoch >= before.epoch, "VM {id}: the epoch fences earlier assignments, and never goes back");
         assert!(vm.incarnation >= before.incarnation, "VM {id}: the incarnation never goes back");
         self.grant_volumes(context, &mut vm, &before);

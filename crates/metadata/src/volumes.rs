@@ -44,6 +44,12 @@ fn check_idle(volume: &VolumeRecord) -> Checked {
     not_now(format!("volume {0} is busy ({1}); `muster volume wait {0}` waits for it", volume.name, change.state()))
 }
 
+/// Whether a deletion does not wait for the VM's node. That may be dead, and a guest that has ended has no lease whose expiry
+/// would free its replicated volumes.
+pub(crate) fn goes_at_once(vm: &VmRecord) -> bool {
+    vm.reporting_node().is_none() && !vm.volume_grants().is_empty() && vm.tie().is_none() && vm.spec.attempt().is_none()
+}
+
 pub(crate) fn mounts(spec: &VmSpec) -> impl Iterator<Item = &VolumeMount> {
     spec.options.iter().flat_map(|options| &options.disks.volumes)
 }
@@ -96,8 +102,14 @@ impl Metadata {
 
     /// The planner may have chosen the node before a conversion began.
     pub(crate) fn check_volumes_at_assignment(&self, vm: base::VmId, node: NodeId) -> Checked {
-        let vm = self.vms.get(&vm).filter(|_| self.cluster_version >= base::ClusterVersion::V5);
-        let VolumeDemand { obstacle, local_on, .. } = vm.map(|vm| self.volume_demand(&vm.spec)).unwrap_or_default();
+        self.vms.get(&vm).map_or(Ok(()), |vm| self.check_volumes_on(&vm.spec, node))
+    }
+
+    pub(crate) fn check_volumes_on(&self, spec: &VmSpec, node: NodeId) -> Checked {
+        if self.cluster_version < base::ClusterVersion::V5 {
+            return Ok(());
+        }
+        let VolumeDemand { obstacle, local_on, .. } = self.volume_demand(spec);
         let elsewhere = local_on.filter(|it| *it != node).map(|_| "its volumes are on another node".to_owned());
         obstacle.or(elsewhere).map_or(Ok(()), not_now)
     }
@@ -246,11 +258,13 @@ impl Metadata {
         }
         check_idle(source)?;
         let snapshot = snapshot.map(|snapshot| find_snapshot(source, snapshot)).transpose()?;
-        let mut able = self.node_of_writer(source.id).into_iter().chain(self.nodes.keys().copied());
+        let mut able = self.nodes.keys().copied();
         let node = source.local_node().or_else(|| able.find(|node| self.takes_replicas(*node))).unwrap_or(source.node);
         let clone =
             self.new_volume(context, name, node, snapshot.map_or(source.size_mib, |snapshot| snapshot.size_mib))?;
-        Ok(VolumeRecord { replication: source.replication.map(|it| Replication { group: None, ..it }), ..clone })
+        // Only the node of a writer can freeze it, even one that drains.
+        let node = self.node_of_writer(source.id).unwrap_or(node);
+        Ok(VolumeRecord { node, replication: source.replication.map(|it| Replication { group: None, ..it }), ..clone })
     }
 
     fn check_change(&self, volume: &VolumeRecord, change: &VolumeChange) -> Checked {

@@ -91,12 +91,17 @@ impl Session {
                 Command::Refused(Errno::NotPermitted)
             }
             CMD_WRITE | CMD_WRITE_ZEROES if end > self.export.bytes => Command::Refused(Errno::NoSpace),
+            // QEMU passes on the unaligned ends of a trim, which is only advice.
+            CMD_TRIM if end <= self.export.bytes => {
+                let whole = offset.div_ceil(block)..blocks.end;
+                if whole.is_empty() { Command::Flush } else { Command::Zero(whole) }
+            }
             _ if length == 0 || end > self.export.bytes || !(offset | end).is_multiple_of(block) => {
                 Command::Refused(Errno::Invalid)
             }
             CMD_READ if length <= PAYLOAD_BYTES_MAX => Command::Read(blocks),
             CMD_WRITE => Command::Write(blocks, data),
-            CMD_TRIM | CMD_WRITE_ZEROES => Command::Zero(blocks),
+            CMD_WRITE_ZEROES => Command::Zero(blocks),
             CMD_BLOCK_STATUS if self.has_allocation => Command::BlockStatus(blocks),
             _ => Command::Refused(Errno::Invalid),
         };

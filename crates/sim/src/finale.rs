@@ -236,7 +236,8 @@ impl World {
             core.is_some_and(|core| core.keeps_leaderships_from(home))
         };
         let could_go = |leader: NodeId, home: NodeId| serves(home) && !waits(leader, home);
-        let (group, (leader, home)) = self.strays().into_iter().find(|(_, (leader, home))| could_go(*leader, *home))?;
+        let (group, (leader, home)) =
+            self.strays().into_iter().find(|(group, (leader, home))| !group.is_volume() && could_go(*leader, *home))?;
         Some(format!("node {leader} leads group {group} still, and node {home} ought to"))
     }
 

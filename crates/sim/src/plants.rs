@@ -95,7 +95,7 @@ fn own_checker(mistake: Mistake) -> Option<&'static str> {
         Plant::WebhookResumesAtEnd | Plant::WebhookTimeoutCounts => webhooks::IN_ORDER,
         Plant::OldReplicaRetiredEarly | Plant::ReplicaEvicted => apps::AVAILABLE,
         Plant::ReplicaNotDrained => apps::DRAINED,
-        Plant::BlocksAnsweredEarly | Plant::LateDuplicateWritten => volumes::READS,
+        Plant::LateDuplicateWritten => volumes::READS,
         Plant::LogReleasedBeforeSync | Plant::MixedCopyInstalled | Plant::DiscardNotInTable => volumes::EQUAL,
         Plant::ReplacedAttachmentServed => volumes::FENCED,
         Plant::BlocksNotVerified => volumes::SOUND,

@@ -39,7 +39,7 @@ pub fn export(folder: &Folder, cluster: &Cluster, size: &str) -> Result<Shell> {
     let shell = Shell::new(folder, &cluster.nodes[0]);
     shell.run(&format!("muster volume create raw --size {size} --replicas 3; muster vm create raw --node node1 --volume raw:/raw --wait"))?;
     // QEMU connects again only when its guest asks for a block.
-    shell.run("muster exec raw -- umount /raw")?;
+    shell.run("muster exec raw -- mount -o remount,ro /raw")?;
     wait_until(PATIENCE, "the VM's node leads", || {
         (await_whole(cluster, "raw")?["node"] == "node1").then_some(()).context("another does")
     })?;

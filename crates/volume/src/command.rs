@@ -1,4 +1,4 @@
-//! The entries of a volume's log: a command in CBOR, followed by the blocks that it writes.
+//! The entries of a volume's log: an encoded command, followed by the blocks that it writes.
 
 use std::ops::Range;
 
@@ -57,7 +57,7 @@ impl Command {
     /// Returns the command and its data; `None` if the entry is malformed.
     #[must_use]
     pub fn from_entry(entry: &Bytes) -> Option<(Command, Bytes)> {
-        let mut decoder = minicbor::Decoder::new(entry);
-        Some((decoder.decode().ok()?, entry.slice(decoder.position()..)))
+        let mut decoder = minicbor::Decoder::new(entry.strip_prefix(&[base::version::ENVELOPE_FORMAT])?);
+        Some((decoder.decode().ok()?, entry.slice(1 + decoder.position()..)))
     }
 }

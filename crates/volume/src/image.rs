@@ -110,6 +110,15 @@ pub enum Done {
     Runs(Vec<Run>),
 }
 
+impl Done {
+    /// Verifies the blocks from `first` on.
+    #[must_use]
+    pub fn of_read(first: u64, stamps: &[u8], data: Bytes) -> Done {
+        let runs = verify(first, stamps, &data);
+        if runs.iter().all(|run| run.content != Content::Damaged) { Done::Data(data) } else { Done::Runs(runs) }
+    }
+}
+
 impl Op {
     /// # Errors
     /// Those of the disk. A block that cannot be read counts as damaged instead.
@@ -126,10 +135,7 @@ impl Op {
             }
             Op::Read(blocks) => {
                 let stamps = read(files, File::Stamps, blocks)?;
-                let data = read(files, File::Disk, blocks)?;
-                let runs = verify(blocks.start, &stamps, &data);
-                let is_sound = runs.iter().all(|run| run.content != Content::Damaged);
-                return Ok(if is_sound { Done::Data(data) } else { Done::Runs(runs) });
+                return Ok(Done::of_read(blocks.start, &stamps, read(files, File::Disk, blocks)?));
             }
             Op::Scan { extent, since, is_uncached } => {
                 let blocks = blocks_of(*extent);
@@ -154,6 +160,19 @@ pub fn ahead(files: &mut dyn Files) -> Result<u64> {
     files.read(File::Ahead, 0, &mut stored)?;
     let index = unstamp(0, &stored).map(|(index, _)| index).or((stored == [0; STAMP]).then_some(0));
     index.ok_or_else(|| Error::Io("the file `ahead` is damaged".to_owned()))
+}
+
+/// The newest index of any block. It reads all stamps.
+///
+/// # Errors
+/// Those of the disk.
+pub fn newest(files: &mut dyn Files) -> Result<u64> {
+    const BATCH: u64 = 1 << 16;
+    (0..files.length(File::Stamps)? / STAMP as u64).step_by(BATCH as usize).try_fold(0, |newest, first| {
+        let stamps = read(files, File::Stamps, &(first..first + BATCH))?;
+        let indexes = (first..).zip(stamps.as_chunks().0).filter_map(|(block, stored)| Some(unstamp(block, stored)?.0));
+        Ok(indexes.fold(newest, u64::max))
+    })
 }
 
 fn change(files: &mut dyn Files, change: &Change, is_short_of_space: bool) -> Result {

@@ -55,6 +55,7 @@ enum Purpose<C> {
     Peer {
         node: NodeId,
         part: Part,
+        was_settled: bool,
     },
     Scrub {
         extent: u64,
@@ -188,13 +189,17 @@ impl<C> Replica<C> {
     /// Whether a leader takes a write of so many bytes now.
     pub fn admit(&mut self, bytes: u64) -> bool {
         let now = self.queue.now;
-        self.held_until <= now && !self.is_backed_up() && !self.awaits_sync() && self.brake.admit(bytes, now)
+        self.queue.failure.is_none()
+            && self.held_until <= now
+            && !self.is_backed_up()
+            && !self.awaits_sync()
+            && self.brake.admit(bytes, now)
     }
 
-    /// Whether a follower takes further writes.
+    /// Whether a follower takes further writes. One with a failed image keeps its log, because its replacement may need its vote.
     #[must_use]
     pub fn can_follow(&self) -> bool {
-        self.queue.backlog_bytes < 2 * BACKLOG_BYTES_MAX && !self.awaits_sync()
+        self.queue.failure.is_some() || self.queue.backlog_bytes < 2 * BACKLOG_BYTES_MAX && !self.awaits_sync()
     }
 
     #[must_use]
@@ -209,6 +214,12 @@ impl<C> Replica<C> {
     /// Whether the image is exactly that of the applied index, so that any flaw in it is damage.
     fn is_settled(&self) -> bool {
         self.applied >= self.uncertain.max(self.ahead) && !self.catch_up.is_active()
+    }
+
+    /// Whether it serves no reads until its log has grown. The entries that a copy has counted with may have been discarded.
+    #[must_use]
+    pub fn is_ahead(&self) -> bool {
+        self.applied < self.ahead && self.ahead != UNREAD
     }
 
     /// The replica leads, so no write can be newer than those that it has applied.
@@ -289,19 +300,28 @@ impl<C> Replica<C> {
     fn on_pull(&mut self, from: NodeId, pull: Pull) {
         let Pull { extent, since, through, .. } = pull;
         let is_same =
-            |it: &Purpose<C>| matches!(it, Purpose::Peer { node, part } if *node == from && part.pull == pull);
-        let has_it = self.is_settled() && self.applied >= through && extent < self.state.table.extents;
+            |it: &Purpose<C>| matches!(it, Purpose::Peer { node, part, .. } if *node == from && part.pull == pull);
+        // An unsettled leader may need this follower in order to commit and settle. Its blocks may be as new as `newest`.
+        let (was_settled, newest) = (self.is_settled(), self.uncertain.max(self.ahead));
+        let can_tell = was_settled || pull.reason != PullReason::Compare && newest != UNREAD;
+        let has_it = can_tell && self.applied >= through && extent < self.state.table.extents;
         if has_it && self.queue.takes_reads() && !self.queue.purposes().any(is_same) {
-            let part = Part { pull, changed: self.state.table.changed(extent), runs: Vec::new(), digest: 0 };
-            let purpose = Purpose::Peer { node: from, part };
+            let changed = self.state.table.changed(extent).max(if was_settled { 0 } else { newest });
+            let purpose =
+                Purpose::Peer { node: from, part: Part { pull, changed, runs: Vec::new(), digest: 0 }, was_settled };
             self.queue.add(Op::Scan { extent, since, is_uncached: false }, purpose);
         }
     }
 
-    fn answer_pull(&mut self, node: NodeId, part: Part, runs: Vec<Run>) {
+    fn answer_pull(&mut self, node: NodeId, part: Part, runs: Vec<Run>, was_settled: bool) {
+        let is_flawed = damaged_blocks(&runs).next().is_some();
+        let is_damaged = was_settled && self.repair_damage(&runs).is_some();
         let mut part = Part { digest: digest(&runs), runs, ..part };
         match part.pull.reason {
-            PullReason::Compare if damaged_blocks(&part.runs).next().is_some() => return,
+            PullReason::Compare if is_flawed => return,
+            // The block may only be torn, and must not count as lost.
+            PullReason::Repair if is_flawed && !was_settled => return,
+            PullReason::CatchUp if is_damaged && self.repairs.withholds(part.pull.extent, node) => return,
             PullReason::Compare => part.runs.clear(),
             PullReason::CatchUp => self.brake.on_served(data_bytes(&part.runs), self.queue.now),
             PullReason::Repair => {}
@@ -336,9 +356,8 @@ impl<C> Replica<C> {
                     };
                     self.outputs.push_back(Output::Answer(client, body.map(|body| Reply { index, body })));
                 }
-                (Purpose::Peer { node, part }, Some(Done::Runs(runs))) => {
-                    self.repair_damage(&runs);
-                    self.answer_pull(node, part, runs);
+                (Purpose::Peer { node, part, was_settled }, Some(Done::Runs(runs))) => {
+                    self.answer_pull(node, part, runs, was_settled);
                 }
                 (Purpose::Scrub { extent, changed }, Some(Done::Runs(runs))) => {
                     self.on_scrubbed(extent, changed, &runs)

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use compute::app::rollout::{ObservedReplica, Timers, plan};
+use compute::{Placement, VmRecord, place};
 use metadata::{AppChange, Command};
 
 use crate::view::View;
@@ -17,6 +18,14 @@ impl AppPlanner {
     pub fn plan(&mut self, view: &View<'_>) -> Vec<Command> {
         let metadata = view.metadata;
         let is_reachable = |node| node == view.me() || view.peers.reachable(node, view.now.mono);
+        // A replica that writes to a volume stops before its successor starts, so that must fit somewhere.
+        let can_leave = |vm: &VmRecord| {
+            !vm.volume_grants().iter().any(|grant| grant.writes)
+                || matches!(
+                    place(&metadata.vm_demand(vm, &vm.spec), &metadata.vm_hosts(None, is_reachable)),
+                    Placement::On { .. }
+                )
+        };
         let mut earlier = std::mem::take(&mut self.timers);
         let mut commands = Vec::new();
         for app in metadata.apps.values() {
@@ -24,7 +33,7 @@ impl AppPlanner {
                 replica,
                 vm,
                 reachable: vm.reporting_node().is_some_and(is_reachable),
-                displaced: metadata.is_displaced(vm),
+                displaced: metadata.is_displaced(vm) && can_leave(vm),
             });
             let replicas: Vec<_> = observed.collect();
             let mut timers = earlier.remove(&app.id).unwrap_or_default();

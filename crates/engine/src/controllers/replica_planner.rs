@@ -35,12 +35,19 @@ struct Unsettled {
     nodes: OrdMap<NodeId, NodeRecord>,
     topics: OrdMap<String, TopicRecord>,
     partitions: OrdMap<GroupId, PartitionRecord>,
+    volumes: OrdMap<String, compute::VolumeRecord>,
 }
 
 impl Unsettled {
     /// Notes the partitions that a change of the tables can concern.
     fn follow(&mut self, tables: &Metadata) {
-        let Metadata { nodes, topics, partitions, .. } = tables;
+        let Metadata { nodes, topics, partitions, volumes, .. } = tables;
+        if !self.volumes.ptr_eq(volumes) {
+            self.suspects.extend(
+                changed(&self.volumes, volumes).filter_map(|name| volumes.get(name)).flat_map(|it| it.groups()),
+            );
+            self.volumes.clone_from(volumes);
+        }
         if self.nodes.ptr_eq(nodes) && self.topics.ptr_eq(topics) && self.partitions.ptr_eq(partitions) {
             return;
         }

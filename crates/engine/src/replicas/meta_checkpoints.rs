@@ -167,7 +167,8 @@ impl Replicas {
         }
         checkpoints.salvage_check_at =
             now.plus(self.config.retention_check.max(Millis(checkpoints.size / SALVAGE_BYTES_PER_MS)));
-        !self.archive.is_empty() || self.config.engines != crate::Engines::ONE
+        let has_volumes = self.metadata.partitions.get_max().is_some_and(|(group, _)| group.is_volume());
+        !self.archive.is_empty() || has_volumes || self.config.engines != crate::Engines::ONE
     }
 
     /// The first entry to be retained behind a checkpoint that is taken so that the log can give back space: of those

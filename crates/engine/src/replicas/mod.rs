@@ -194,6 +194,8 @@ pub(crate) struct Replicas {
     pub partitions: Partitions,
     /// How many operations on each image are under way.
     image_ops: BTreeMap<GroupId, usize>,
+    /// Their removal has failed for now.
+    unremoved_images: Vec<GroupId>,
 
     /// Something has happened since the controllers last ran, other than that records were written or read.
     pub stirred: bool,
@@ -220,6 +222,7 @@ impl Replicas {
             placement: Placement::default(),
             partitions: Partitions::default(),
             image_ops: BTreeMap::new(),
+            unremoved_images: Vec::new(),
             groups: BTreeMap::new(),
             metadata: Tables::default(),
             budget: StateBudget::default(),

@@ -101,18 +101,26 @@ impl Replicas {
         request: volume::Request,
         now: Now,
     ) -> Result<(), RequestError> {
+        let lacks_room = self.disk_full || self.crowds_the_disk();
         let leader = self.groups.get_mut(&group).filter(|it| it.active).ok_or(Refusal::NotLeader)?;
         let term = leader.term;
         let replica = &mut leader.as_volume_mut().ok_or(Refusal::Invalid)?.replica;
         let data = match request {
             volume::Request::Commit(data) => data,
             volume::Request::Query { seen, query } => {
+                if replica.is_ahead() {
+                    // The client asks again, also if this is refused.
+                    let _ = self.propose(
+                        Proposal { group, term, kind: EntryKind::Command, data: Command::Noop.to_entry(&[]) },
+                        now,
+                    );
+                }
                 self.with_volume(group, |it| it.replica.query(origin, seen, query));
                 return Ok(());
             }
         };
         let is_write = is_write(&data);
-        if is_write && (self.disk_full || !replica.admit(data.len() as u64)) {
+        if is_write && (lacks_room || !replica.admit(data.len() as u64)) {
             return Err(Refusal::Busy.into());
         }
         let proposed = self.propose(Proposal { group, term, kind: EntryKind::Command, data }, now);
@@ -145,12 +153,18 @@ impl Replicas {
         }
     }
 
+    /// A replica that cannot write its image keeps this journal from shrinking. The last space is left to topics and keys.
+    fn crowds_the_disk(&self) -> bool {
+        let is_troubled = |group: &Group| group.as_volume().is_some_and(|it| it.replica.trouble().is_some());
+        self.journal.is_short_of_space() && self.journal.is_long() && self.groups.values().any(is_troubled)
+    }
+
     /// Whether to drop a leader's message, as a network might, because the image cannot keep up.
     pub(super) fn volume_declines(&self, group: GroupId, message: &RaftMessage) -> bool {
         self.groups.get(&group).and_then(Group::as_volume).is_some_and(|it| match message.kind {
             RaftMessageKind::TimeoutNow => it.replica.trouble().is_some(),
             _ => {
-                !it.replica.can_follow()
+                (!it.replica.can_follow() || self.crowds_the_disk())
                     && message.entries.iter().any(|it| it.kind == EntryKind::Command && is_write(&it.data))
             }
         })
@@ -166,6 +180,9 @@ impl Replicas {
 
     pub fn on_image(&mut self, group: GroupId, token: u64, result: image::Result<image::Done>, now: Now) {
         if token == REMOVAL {
+            if result == Err(image::Error::Full) {
+                return self.unremoved_images.push(group);
+            }
             if let Err(error) = result {
                 self.warn(format!("cannot remove the files of replica-{}: {error:?}", group.serial()));
             }

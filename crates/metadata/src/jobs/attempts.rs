@@ -31,6 +31,7 @@ impl Metadata {
     ) -> Result<(), Refusal> {
         let of = spec.attempt().expect("these are the settings of an attempt");
         self.check_active(node, "VMs")?;
+        self.check_volumes_on(spec, node)?;
         let name = self.free_vm_name(&of.job);
         self.create_vm(context, &name, spec)?;
         let vm = self.vm_names[&name];

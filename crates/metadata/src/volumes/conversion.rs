@@ -4,7 +4,7 @@
 
 use base::NodeId;
 use compute::lifecycle::{self, Outcome};
-use compute::{VolumeChange, VolumeRecord, VolumeTask};
+use compute::{VmSpec, VolumeChange, VolumeRecord, VolumeTask};
 
 use super::{Checked, mounts, not_now};
 use crate::Metadata;
@@ -29,14 +29,8 @@ impl Metadata {
         if let Some(other) = self.volumes_on(node).find(|other| other.id == volume.id) {
             return not_now(format!("{} still has files of volume {name}, as {}", self.member_name(node), other.name));
         }
-        let vms =
-            self.vms.values().map(|vm| (vm.name.as_str(), &vm.spec, vm.assignment.filter(|_| vm.spec.keeps_root())));
-        let apps = self.apps.values().map(|app| (app.name.as_str(), &app.spec().vm, None));
-        let jobs = self.jobs.values().map(|job| (job.name.as_str(), &job.spec.vm, None));
-        for (user, spec, root) in
-            vms.chain(apps).chain(jobs).filter(|(_, spec, _)| mounts(spec).any(|it| it.id == volume.id))
-        {
-            if let Some(own) = spec.node.or(root.map(|it| it.node)).filter(|own| *own != node) {
+        for (user, _, pinned) in self.volume_claims(volume.id) {
+            if let Some(own) = pinned.filter(|own| *own != node) {
                 return not_now(format!(
                     "volume {name} is attached to {user}, which has to run on {}",
                     self.member_name(own)
@@ -44,6 +38,32 @@ impl Metadata {
             }
         }
         Ok(())
+    }
+
+    /// The VMs, apps and jobs that mount a volume, each with the node to which `--node` or a kept root ties it.
+    pub fn volume_claims(&self, id: u64) -> impl Iterator<Item = (&str, &VmSpec, Option<NodeId>)> {
+        let vms =
+            self.vms.values().map(|vm| (vm.name.as_str(), &vm.spec, vm.assignment.filter(|_| vm.spec.keeps_root())));
+        let apps = self.apps.values().map(|app| (app.name.as_str(), &app.spec().vm, None));
+        let jobs = self.jobs.values().map(|job| (job.name.as_str(), &job.spec.vm, None));
+        let users = vms.chain(apps).chain(jobs).filter(move |(_, spec, _)| mounts(spec).any(|it| it.id == id));
+        users.map(|(name, spec, root)| (name, spec, spec.node.or(root.map(|it| it.node))))
+    }
+
+    /// The volume, and the local ones that have to be on one node with it because they share users.
+    #[must_use]
+    pub fn volumes_tied_to<'a>(&'a self, volume: &'a VolumeRecord) -> Vec<&'a VolumeRecord> {
+        let (mut tied, mut unvisited) = (vec![volume], vec![volume.id]);
+        while let Some(id) = unvisited.pop() {
+            let mounted = self.volume_claims(id).flat_map(|(_, spec, _)| mounts(spec));
+            for other in mounted.filter_map(|mount| self.volumes.get(&mount.name)) {
+                if other.replication.is_none() && tied.iter().all(|it| it.id != other.id) {
+                    tied.push(other);
+                    unvisited.push(other.id);
+                }
+            }
+        }
+        tied
     }
 
     pub(super) fn evict_users(&mut self, context: Context, volume: &VolumeRecord) {
@@ -87,6 +107,7 @@ impl Metadata {
             snapshots: Vec::new(),
             succeeded: None,
             unclean: None,
+            owner: None,
             replication: None,
             draft: None,
             ..volume.clone()

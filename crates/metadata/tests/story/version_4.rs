@@ -37,12 +37,20 @@ pub fn tell(state: &Metadata, mut heard: impl FnMut(&Command, &CommandResult, &M
     story.state
 }
 
-/// The event that comes with version 5.
-pub fn with_missed_records(state: &Metadata) -> Metadata {
+/// The events that come with version 5.
+pub fn with_version_5(state: &Metadata) -> Metadata {
     let mut story = Story { state: state.clone(), heard: &mut |_, _, _| {} };
     story.state.cluster_version = ClusterVersion::V5;
     story.change_job(JobChange::Put { version: None, spec: Box::new(JobSpec::new(vm_spec())) });
     story.change_job(JobChange::Missed { partition: 0, first: 2, end: 5 });
+    let node = base::NodeId(1);
+    for change in [
+        compute::VolumeChange::Create { node, size_mib: 16, owner: None, replicas: None },
+        compute::VolumeChange::Convert { replicas: 2, node },
+    ] {
+        story.apply(Command::ChangeVolume { name: "data".into(), change });
+        story.apply(Command::FinishVolumeTask { name: "data".into(), task: story.state.applied, failure: None });
+    }
     story.state
 }
 

@@ -24,7 +24,7 @@ fn examples() -> BTreeMap<String, Value> {
     note(&story::recovered(&state));
     note(&story::later(&state));
     note(&story::version_4::tell(&state, |_, _, _| {}));
-    note(&story::version_4::with_missed_records(&state));
+    note(&story::version_4::with_version_5(&state));
     found
 }
 

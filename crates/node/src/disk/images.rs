@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, IoSliceMut};
 use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
@@ -11,11 +11,14 @@ use std::sync::{Arc, OnceLock};
 use base::GroupId;
 use engine::Event;
 use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
-use rustix::io::Errno;
+use rustix::io::{Errno, ReadWriteFlags, preadv2};
 use tokio::sync::mpsc;
-use volume::image::{Error, File, Files, Op, Result};
+use volume::image::{Done, Error, File, Files, Op, Result};
 
 use crate::limits::VOLUME_RESERVE_BYTES;
+
+/// The core reads so many blocks itself if they are cached, which takes less time than waking a thread.
+const INLINE_BLOCKS_MAX: u64 = 16;
 
 pub(crate) fn directory(data_dir: &Path, group: GroupId) -> PathBuf {
     data_dir.join("volumes").join(format!("replica-{}", group.serial()))
@@ -31,8 +34,11 @@ pub(crate) fn sizes(data_dir: &Path) -> std::collections::BTreeMap<GroupId, u64>
 }
 
 /// Whether a stopped node's image and its log up to `last_index` give the volume as it was at one moment.
-pub(crate) fn is_consistent(data_dir: &Path, group: GroupId, last_index: u64) -> bool {
-    volume::image::ahead(&mut &Image::new(data_dir, group)).is_ok_and(|ahead| ahead <= last_index)
+/// A log that has lost its end may lack writes that the image has.
+pub(crate) fn is_consistent(data_dir: &Path, group: GroupId, last_index: u64, is_shortened: bool) -> bool {
+    let image = &mut &Image::new(data_dir, group);
+    let is_covered = |index: Result<u64>| index.is_ok_and(|index| index <= last_index);
+    is_covered(volume::image::ahead(image)) && (!is_shortened || is_covered(volume::image::newest(image)))
 }
 
 pub(crate) struct Images {
@@ -50,6 +56,13 @@ impl Images {
         let image = self.open.entry(group).or_insert_with(|| Arc::new(Image::new(&self.data_dir, group))).clone();
         if op == Op::Remove {
             self.open.remove(&group);
+        }
+        if let Op::Read(blocks) = &op
+            && blocks.end - blocks.start <= INLINE_BLOCKS_MAX
+            && let Some(done) = image.read_cached(blocks)
+            && let Ok(place) = self.done.try_reserve()
+        {
+            return place.send(Event::Image { group, token, result: Ok(done) });
         }
         let done = self.done.clone();
         tokio::task::spawn_blocking(move || {
@@ -79,6 +92,21 @@ fn failure(error: io::Error) -> Error {
 impl Image {
     fn new(data_dir: &Path, group: GroupId) -> Image {
         Image { directory: directory(data_dir, group), files: Default::default() }
+    }
+
+    /// Never waits for the disk.
+    fn read_cached(&self, blocks: &Range<u64>) -> Option<Done> {
+        let read = |file: File| {
+            let mut buffer = vec![0; file.offset(blocks.end - blocks.start) as usize];
+            let count = preadv2(
+                self.files[file as usize].get()?,
+                &mut [IoSliceMut::new(&mut buffer)],
+                file.offset(blocks.start),
+                ReadWriteFlags::NOWAIT,
+            );
+            (count == Ok(buffer.len())).then_some(buffer)
+        };
+        Some(Done::of_read(blocks.start, &read(File::Stamps)?, read(File::Disk)?.into()))
     }
 
     fn file(&self, file: File) -> Result<&fs::File> {
@@ -136,7 +164,10 @@ impl Files for &Image {
         let (open, flags) = (self.file(file)?, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE);
         match rustix::io::retry_on_intr(|| fallocate(open, flags, bytes.start, bytes.end - bytes.start)) {
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => bytes.clone().step_by(ZEROS.len()).try_for_each(|offset| {
-                self.write(file, offset, &ZEROS[..ZEROS.len().min((bytes.end - offset) as usize)])
+                let zeros = &ZEROS[..ZEROS.len().min((bytes.end - offset) as usize)];
+                let mut stored = zeros.to_vec();
+                self.read(file, offset, &mut stored)?;
+                if stored == zeros { Ok(()) } else { self.write(file, offset, zeros) }
             }),
             punched => punched.map_err(|error| failure(error.into())),
         }

@@ -18,6 +18,7 @@ use runtime::Clock;
 pub use report::{Comparison, LogReport, MemberReport, PartitionReport, Report, compare};
 
 use crate::data_dir::{ClusterRecord, DataDir, Recovery};
+use crate::disk::images;
 use crate::error::NodeError;
 use crate::journals::Journals;
 
@@ -64,7 +65,7 @@ pub fn inspect(data_dir: &Path) -> Result<Inspection, NodeError> {
     };
     let mut survivor = survivor.map_err(|source| NodeError::Recover { path: data.journal().to_path_buf(), source })?;
     survivor.partitions.retain(|group, remains| {
-        !group.is_volume() || crate::disk::images::is_consistent(data.path(), *group, remains.end.last_index)
+        !group.is_volume() || images::is_consistent(data.path(), *group, remains.end.last_index, shortened.is_some())
     });
     let shortened = survivor.has_lost_wal.then(|| loss_without_wal(&survivor)).or(shortened);
     Ok(Inspection { data, record, journals, survivor, shortened })
@@ -142,6 +143,13 @@ impl Inspection {
             ..self.record
         })?;
         self.data.hand_to_owner(&self.data.record_path())?;
+        // Nothing names the images of lost volumes any more, but an operator may save files from them.
+        for group in images::sizes(self.data.path()).into_keys().filter(|group| !state.partitions.contains_key(group)) {
+            let image = images::directory(self.data.path(), group);
+            if let Err(error) = std::fs::rename(&image, old.join(image.file_name().unwrap_or_default())) {
+                tracing::warn!(path = %image.display(), %error, "the files of a lost volume stay");
+            }
+        }
         Ok(Recovered { incarnation: incarnation.0, recovery: recovery.to_string(), old_journal: old })
     }
 }

@@ -76,7 +76,7 @@ impl Wiring {
         }
         let (mut queues, stop) = (queues.next().expect("the engine of volumes has queues"), stop.clone());
         tokio::spawn(async move {
-            let Some(early) = await_first_mail(&mut queues).await else { return };
+            let Some(early) = stop.run_until_cancelled(await_first_mail(&mut queues)).await.flatten() else { return };
             self.handle.views.runs_volumes.store(true, Ordering::Relaxed);
             let started = self
                 .journals

@@ -1,7 +1,5 @@
 //! `node.drain`: moves a node's work to other nodes for a while.
 
-use base::NodeId;
-use compute::VolumeChange;
 use metadata::Command;
 use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
@@ -9,7 +7,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{NodeRemovalStatus, change, going, left};
-use crate::common::{command, find_node, latest};
+use crate::common::{find_node, latest};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -17,7 +15,7 @@ struct Input {
     /// The node's name or id.
     #[schemars(length(min = 1, max = 63))]
     node: String,
-    /// Also move its local volumes, to the node with the most free space. Their VMs stop while they are copied.
+    /// Also move its local volumes, to nodes on which their VMs fit. These stop while they are copied.
     #[serde(default)]
     move_volumes: bool,
 }
@@ -42,33 +40,11 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, input: Input) -> Result<NodeRemovalStatus, OpError> {
     let node = find_node(&*latest(&call).await?, &input.node)?;
     let status = change(&call, node, Command::DrainNode { node, drain: true }).await?;
-    if input.move_volumes && !status.volumes.is_empty() { move_volumes(&call, node).await } else { Ok(status) }
-}
-
-/// All go to one node, because those of one VM have to stay together.
-async fn move_volumes(call: &Call<Ports>, node: NodeId) -> Result<NodeRemovalStatus, OpError> {
-    let metadata = latest(call).await?;
-    let begun = metadata.volumes_on(node).map(|it| it.worker()).find(|target| *target != node);
-    let target = match begun {
-        Some(target) => target,
-        None => crate::volume::create::choose_node(call, &metadata).await?,
-    };
-    let names: Vec<_> = metadata
-        .volumes_on(node)
-        .filter(|it| !it.is_converting() && !it.is_leftover())
-        .map(|it| it.name.clone())
-        .collect();
-    let mut refusals = Vec::new();
-    for name in names {
-        let change = VolumeChange::Convert { replicas: 1, node: target };
-        match command(call, Command::ChangeVolume { name: name.clone(), change }).await {
-            Err(error) if error.code == base::ErrorCode::FailedPrecondition => {
-                refusals.push(format!("volume {name} stays: {}", error.message))
-            }
-            outcome => drop(outcome?),
-        }
+    if !input.move_volumes {
+        return Ok(status);
     }
-    let mut status = going(&*latest(call).await?, node);
+    let refusals = crate::volume::evacuation::begin(&call, node).await?;
+    let mut status = going(&*latest(&call).await?, node);
     status.unmovable.extend(refusals);
     Ok(status)
 }

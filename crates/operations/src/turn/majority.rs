@@ -120,6 +120,9 @@ impl<'a> Survey<'a> {
         match self.replicas.get(&(group, replica)) {
             _ if status.disk_full => Some("has a full disk"),
             _ if !status.ready => Some("is not ready"),
+            Some(view) if view.volume.as_ref().is_some_and(|it| it.trouble.is_some()) => {
+                Some("cannot write its replica")
+            }
             Some(view) if view.role != "recovering" && view.commit >= committed => None,
             _ => Some("is catching up"),
         }

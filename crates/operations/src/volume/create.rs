@@ -94,8 +94,13 @@ pub(super) fn owner(call: &Call<Ports>, project: String, is_cache: bool) -> Resu
     Ok(VolumeOwner { project, is_cache })
 }
 
-/// Of the nodes that answer, the one with the most free space; one that can run VMs if there is any.
-pub(crate) async fn choose_node(call: &Call<Ports>, metadata: &Metadata) -> Result<NodeId, OpError> {
+pub(super) async fn choose_node(call: &Call<Ports>, metadata: &Metadata) -> Result<NodeId, OpError> {
+    let best = rank_nodes(call, metadata).await.first().copied();
+    best.ok_or_else(|| OpError::failed_precondition("no active node answers").hint("see `muster node list`"))
+}
+
+/// The active nodes that answer: first those that can run VMs, and among them those with the most free space.
+pub(super) async fn rank_nodes(call: &Call<Ports>, metadata: &Metadata) -> Vec<NodeId> {
     let deadline = fan_out_deadline(call);
     let mut asked = Vec::new();
     for (&node, record) in &metadata.nodes {
@@ -107,11 +112,6 @@ pub(crate) async fn choose_node(call: &Call<Ports>, metadata: &Metadata) -> Resu
             });
         }
     }
-    join_all(asked)
-        .await
-        .into_iter()
-        .flatten()
-        .max()
-        .map(|(.., node)| node.0)
-        .ok_or_else(|| OpError::failed_precondition("no active node answers").hint("see `muster node list`"))
+    let ranked = std::collections::BTreeSet::from_iter(join_all(asked).await.into_iter().flatten());
+    ranked.into_iter().rev().map(|(.., node)| node.0).collect()
 }

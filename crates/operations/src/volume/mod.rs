@@ -5,6 +5,7 @@ pub(crate) mod create;
 pub(crate) mod declared;
 pub(crate) mod delete;
 pub(crate) mod delete_snapshot;
+pub(crate) mod evacuation;
 pub(crate) mod grow;
 pub(crate) mod inspect;
 pub(crate) mod list;

@@ -175,3 +175,19 @@ fn a_replicated_volume_shows_what_it_lacks() {
         assert_eq!([&volume["state"], &volume["copies"][node as usize - 1]["state"]], [state, "unreachable"]);
     }
 }
+
+#[test]
+fn the_volumes_of_one_vm_leave_a_node_together_or_not_at_all() {
+    let world = world();
+    finish(&world, "c", ask(&world, "c", VolumeChange::Clone { source: "a".into(), snapshot: None }).unwrap());
+    world
+        .value("vm.create", json!({ "name": "db", "volume": ["a:/a", "c:/c"], "node_label": { "ssd": "yes" } }))
+        .unwrap();
+    let plan = || super::evacuation::plan(&Core::metadata(&*world), NodeId(1), &[NodeId(2)]);
+    assert_eq!(plan().1[0], "volume a stays: VM db fits on no other node");
+    world.value("vm.stop", json!({ "name": "db" })).unwrap();
+    let task = ask(&world, "c", VolumeChange::Grow(128)).unwrap();
+    assert!(plan().0.is_empty() && plan().1[0].starts_with("volume a stays: volume c is busy"), "{:?}", plan());
+    finish(&world, "c", task);
+    assert_eq!(plan().0.len(), 2);
+}

@@ -71,7 +71,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Step>, OpError> {
 /// A volume that becomes local goes to the node of its VM, or else to one with a replica.
 pub(super) fn default_node(metadata: &Metadata, volume: &VolumeRecord) -> NodeId {
     let of_users =
-        metadata.volume_users(volume.id).filter_map(|(vm, _)| vm.spec.node.or(metadata.volumes_node(&vm.spec)));
+        metadata.volume_claims(volume.id).filter_map(|(_, spec, pinned)| pinned.or(metadata.volumes_node(spec)));
     let mut candidates = of_users.chain([volume.node]).chain(super::replicas::holders(metadata, volume));
     volume.local_node().or_else(|| candidates.find(|node| metadata.takes_replicas(*node))).unwrap_or(volume.node)
 }

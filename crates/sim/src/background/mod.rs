@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use std::mem::take;
 
 use base::{GroupId, hash64};
-use engine::RequestError;
+use engine::{Request, RequestError, Target};
 use metadata::Metadata;
 use stream::Update;
 
@@ -53,6 +53,8 @@ pub struct Background {
     /// The workers' requests to cores, by ticket.
     waiting: BTreeMap<u64, Answer>,
     tickets: u64,
+    /// Copies of writes to volumes, by the time at which they arrive once more.
+    echoes: BTreeMap<Nanos, (GroupId, Request)>,
     finish_by: Option<Nanos>,
 }
 
@@ -70,6 +72,7 @@ impl Background {
             clients,
             waiting: BTreeMap::new(),
             tickets: 0,
+            echoes: BTreeMap::new(),
             finish_by: None,
         }
     }
@@ -145,7 +148,19 @@ impl World {
             let ticket = self.background.tickets;
             self.background.waiting.insert(ticket, call.answer);
             let timeout = call.deadline.0.saturating_sub(now.0);
+            if let Request::Volume { group, request: volume::Request::Commit(_) } = &call.request
+                && self.background.outside.fault("late duplicates", 30)
+            {
+                self.background
+                    .echoes
+                    .insert(self.queue.now + ms(self.random.between(20, 500)), (*group, call.request.clone()));
+            }
             self.ask(Owner::Worker(ticket), node, call.target, call.request, What::Other, timeout);
+        }
+        if let Some(due) = self.background.echoes.first_entry().filter(|it| *it.key() <= self.queue.now) {
+            let (group, request) = due.remove();
+            // Nobody waits under this ticket.
+            self.ask(Owner::Worker(0), node, Target::Leader(group), request, What::Other, ms(1_000));
         }
     }
 

@@ -126,12 +126,14 @@ impl World {
     pub fn unsettled_image(&self) -> Option<String> {
         let state = self.checks.commands.last()?;
         let mut first = BTreeMap::new();
+        // A sole replica may have rotted.
+        let has_loss = self.stats.background.contains_key("blocks lost");
         for node in self.nodes.iter().filter(|it| !it.retired) {
             for (group, image) in node.images.all.iter().filter(|(_, image)| image.exists()) {
                 if !state.partitions.get(group).is_some_and(|it| it.replicas.iter().any(|it| it.node == node.id())) {
                     return Some(format!("n{} still has an image of group {group}", node.ix));
                 }
-                if !first.entry(group).or_insert(image).has_same_blocks(image) {
+                if !first.entry(group).or_insert(image).has_same_blocks(image) && !has_loss {
                     return Some(format!("the image of group {group} on n{} differs from another", node.ix));
                 }
             }

@@ -11,6 +11,8 @@ use crate::{Content, Message, Part, Pull, PullReason, Refusal, Run, extent_of};
 
 /// Lost blocks are asked for again after this time.
 const LOST_RETRY: Millis = Millis(60_000);
+/// So many pulls of a replica that catches up wait for a repair.
+const WITHHELD_PULLS_MAX: u32 = 3;
 
 /// The repairs by their extents.
 #[derive(Default)]
@@ -25,6 +27,7 @@ struct Repair {
     failed: BTreeSet<NodeId>,
     is_lost: bool,
     ask_at: Mono,
+    withheld: BTreeMap<NodeId, u32>,
 }
 
 impl Repairs {
@@ -34,6 +37,22 @@ impl Repairs {
 
     pub fn lost_blocks(&self) -> u64 {
         self.0.values().filter(|repair| repair.is_lost).map(|repair| repair.blocks.len() as u64).sum()
+    }
+
+    /// Whether a damaged extent is kept from a replica for now. It might overwrite the last sound copy.
+    pub fn withholds(&mut self, extent: u64, node: NodeId) -> bool {
+        self.0.get_mut(&extent).is_some_and(|repair| {
+            let pulls = repair.withheld.entry(node).or_default();
+            *pulls += 1;
+            *pulls <= WITHHELD_PULLS_MAX && !repair.is_lost
+        })
+    }
+
+    /// A read may have failed only once, so blocks that are sound now no longer count as lost.
+    pub fn on_scrubbed(&mut self, extent: u64, runs: &[Run]) {
+        if self.0.get(&extent).is_some_and(|repair| repair.is_lost) {
+            runs.iter().filter(|run| run.content != Content::Damaged).for_each(|run| self.on_overwritten(&run.blocks));
+        }
     }
 
     pub fn on_overwritten(&mut self, blocks: &Range<u64>) {
@@ -80,6 +99,7 @@ impl<C> Replica<C> {
                     "{count} block(s) in MiB {extent} are lost: no replica has a sound copy"
                 )));
             }
+            self.scrubber.suspects.extend(repair.is_lost.then_some(extent));
             repair.ask_at = now.plus(if repair.is_lost { LOST_RETRY } else { PULL_RETRY });
             let pull = Pull { extent, since: 0, through: repair.through, reason: PullReason::Repair };
             self.outputs.extend(peers.iter().map(|peer| Output::Send(*peer, Message::Pull(pull))));

@@ -52,6 +52,7 @@ impl<C> Replica<C> {
     }
 
     pub(super) fn on_scrubbed(&mut self, extent: u64, changed: u64, runs: &[Run]) {
+        self.repairs.on_scrubbed(extent, runs);
         if self.repair_damage(runs).is_none() {
             let pull = Pull { extent, since: 0, through: changed, reason: PullReason::Compare };
             self.scrubber.comparison = Some(Comparison { pull, own: digest(runs), others: BTreeMap::new() });

@@ -281,6 +281,9 @@ impl<'a> Planner<'a> {
 
     /// Volumes that shared a node do so again, as those of one VM must.
     fn node_for(&self, volume: &VolumeRecord) -> NodeId {
+        // The backup may have been made after only some of them had moved.
+        let tied = volume.local_node().map(|_| self.saved.volumes_tied_to(volume));
+        let volume = tied.into_iter().flatten().min_by_key(|it| it.id).unwrap_or(volume);
         let place = self.saved.nodes.keys().position(|node| *node == volume.node).unwrap_or(0);
         self.namesake(volume.node).unwrap_or(self.nodes[place % self.nodes.len()])
     }

@@ -29,7 +29,9 @@ impl Transfers {
         failed.retain(|group, _| leads(*group));
         under_way.retain(|group, since| {
             let still = leads(*group);
-            let over = now.since(*since) >= RETRY_AFTER;
+            // A volume's replica declines for as long as its image is in trouble, and each attempt holds up the guest.
+            let doublings = failed.get(group).filter(|_| group.is_volume()).map_or(0, |times| 6.min(*times));
+            let over = now.since(*since).0 >= RETRY_AFTER.0 << doublings;
             if still && over {
                 let times = failed.entry(*group).or_default();
                 *times = times.saturating_add(1);

@@ -18,6 +18,7 @@ pub(super) struct VolumeMachine;
 
 impl StateMachine for VolumeMachine {
     fn drive(&self, replicas: &mut Replicas, peers: &Peers, now: Now) {
+        std::mem::take(&mut replicas.unremoved_images).into_iter().for_each(|group| replicas.remove_image(group));
         for group in replicas.groups.range(GroupId::of_volume(0)..).map(|(id, _)| *id).collect::<Vec<_>>() {
             replicas.tick_volume(group, now);
             replicas.drive_volume_checkpoints(group, peers, now.mono);

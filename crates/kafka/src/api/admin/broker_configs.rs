@@ -55,7 +55,8 @@ pub(crate) fn commands(
     settings.retain(|(key, value)| value.is_some() || node.is_none() && cluster_settings::find(key).is_ok());
     // A request that only sets or clears throttles must not shorten the cluster's retention.
     if replace && node.is_none() && !settings.is_empty() {
-        settings.extend(metadata.cluster_settings.keys().map(|key| (key.clone(), None)));
+        let of_topics = metadata.cluster_settings.keys().filter(|key| *key != cluster_settings::VOLUME_REPLICAS.key);
+        settings.extend(of_topics.map(|key| (key.clone(), None)));
     }
     let changes = cluster_settings::checked(settings).map_err(|error| match error {
         SettingError::Unknown { .. } => (ResponseError::InvalidRequest, error.to_string()),

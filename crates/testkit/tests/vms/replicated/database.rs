@@ -34,11 +34,11 @@ fn postgresql_keeps_every_confirmed_commit() -> Result<()> {
              muster vm create db --image postgres --memory-mib 384 --volume data:/var/lib/postgresql/data --env POSTGRES_PASSWORD=secret --wait", builds::images()?.display()))?;
         shell
             .soon_says("psql -c 'create table marks (round int, number int, primary key (round, number))'", "CREATE")?;
-        shell.run("muster exec db -- $BIN/pgbench -U postgres -iq")?;
+        shell.run("muster exec db -- $BIN/pgbench -U postgres -iq postgres")?;
         for (round, fault) in (0..rounds).zip([Fault::Kill, Fault::Freeze, Fault::Cut].into_iter().cycle()) {
             let shell = shell.with(&format!("ROUND={round}"));
             let _load =
-                shell.start("pgbench", "exec $MUSTER_BIN exec db -- $BIN/pgbench -U postgres -n -c 2 -T 600")?;
+                shell.start("pgbench", "exec $MUSTER_BIN exec db -- $BIN/pgbench -U postgres -n -c 2 -T 600 postgres")?;
             let mut witness = shell.start("witness", WITNESS)?;
             let recent = "select count(*) > 20 from pgbench_history where mtime > pg_postmaster_start_time()";
             shell.soon_says(&format!("psql -Atc '{recent}' | grep t; sed -n 20p confirmed-$ROUND"), "INSERT")?;

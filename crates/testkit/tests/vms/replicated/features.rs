@@ -47,8 +47,9 @@ fn a_volume_is_moved_and_converted_and_outlives_its_nodes() {
         let (mut cluster, shell) = start(folder, 4, "--node node2")?;
         shell.run("muster volume snapshot data first; fill second; muster node drain node2 --move-volumes --wait; holds second")?;
         ensure!(await_host(&cluster, "db", None)? != 1, "the VM has stayed");
-        shell
-            .run("echo 'volumes: [{name: data, replicas: 3}]' >three.yaml; muster apply -f three.yaml; holds second")?;
+        shell.run(
+            "echo 'volumes: [{name: data, replicas: 3}]' >three.yaml; muster apply --yes -f three.yaml; holds second",
+        )?;
         shell
             .run("muster node resume node2; muster node drain node3 --wait; holds second; muster node resume node3")?;
         shell.says("muster volume inspect data -o json | tr -d ' \n'", r#""nodes":["node1","node2","node4"]"#)?;
@@ -59,7 +60,7 @@ fn a_volume_is_moved_and_converted_and_outlives_its_nodes() {
         await_whole(&cluster, "data")?;
         shell.run("muster volume update data --replicas 1 --node node3; holds third; stop; muster volume restore data first; muster vm start db; holds first; stop")?;
         crate::disks::ensure_clean(&cluster.nodes[0], "data")?;
-        shell.soon_says("echo left $(find node[123] -path '*/volumes/*' -type f | wc -l)", "left 2")
+        shell.soon_says("echo left $(find node[123]/volumes -name disk | wc -l)", "left 1")
     });
 }
 
@@ -85,5 +86,53 @@ fn a_guest_writes_through_restarts_and_a_recovery_keeps_its_files() {
         cluster.nodes[0].start(&Start::Up)?;
         cluster.nodes[0].wait_ready(PATIENCE)?;
         shell.soon_says("muster vm start db; holds second; muster volume list", "degraded")
+    });
+}
+
+#[test]
+#[ignore = "part of make test-vms"]
+fn apps_and_jobs_keep_their_files_through_a_drain_a_failover_and_a_restore() {
+    Folder::scenario("workloads", |folder| {
+        let mut cluster = Cluster::start(folder, 3)?;
+        let shell = Shell::new(folder, &cluster.nodes[0]);
+        shell.run(&format!("muster image import box {}", testkit::guest_image::busybox(folder).display()))?;
+        shell.run(
+            r#"cat >compose.yaml <<'END'
+name: shop
+services:
+  db:
+    image: box
+    command: [sh, -c, 'echo >>/data/starts; sync; echo start $$(wc -l </data/starts); exec tail -f /dev/null']
+    volumes: ['data:/data']
+volumes:
+  data: {x-muster: {replicas: 2, size: 64M}}
+END
+             muster apply --yes --wait; sed -i 's/replicas: 2/replicas: 3/' compose.yaml; muster apply --yes"#,
+        )?;
+        let vm = await_whole(&cluster, "shop-data")?["vms"][0].clone();
+        let host = &cluster.nodes[await_host(&cluster, vm.as_str().unwrap_or_default(), None)?].name;
+        shell.run(&format!("muster node drain {host} --wait; muster node resume {host}"))?;
+        shell.soon_says("muster app logs shop-db", "start 2")?;
+
+        shell.run("muster app scale shop-db 0 --wait; muster cluster configure --config volume.default.replicas=3; muster volume create work --size 64M
+             muster job create once --image box --volume work:/work -- sh -c 'cat /work/done || { echo continued >/work/done; sync; echo halfway; tail -f /dev/null; }'
+             muster job run once")?;
+        shell.soon_says("muster job logs once", "halfway")?;
+        let vm = await_whole(&cluster, "work")?["vms"][0].clone();
+        let host = await_host(&cluster, vm.as_str().unwrap_or_default(), None)?;
+        cluster.nodes[host].kill_machine()?;
+        let shell = Shell::new(folder, &cluster.nodes[(host + 1) % 3]);
+        shell.soon_says("muster job logs once", "continued")?;
+        shell.run("mkdir store; muster backup create --store $PWD/store")?;
+        drop(cluster);
+
+        Folder::scenario("restored", |other| {
+            let cluster = Cluster::start(other, 3)?;
+            let shell = Shell::new(folder, &cluster.nodes[0]);
+            shell.run("muster backup restore latest --store $PWD/store; muster app scale shop-db 1 --wait")?;
+            ensure!(await_whole(&cluster, "shop-data")?["replicas"] == 3, "it is restored as a local volume");
+            shell.soon_says("muster app logs shop-db", "start 3")
+        });
+        Ok(())
     });
 }

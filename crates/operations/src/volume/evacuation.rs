@@ -1,0 +1,74 @@
+//! Moves the local volumes off a node. Those that share a user move together or not at all, and only to where their VMs fit.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base::{NodeId, Wall};
+use compute::{Demand, Host, Placement, VolumeDemand, place};
+use compute::{VmDesired, VolumeChange, VolumeRecord};
+use metadata::{Command, CommandEnvelope, CommandResult, Metadata};
+use ports::Ports;
+use rpc::{Call, OpError};
+
+use crate::common::{command, latest};
+
+/// Returns why some volumes stay.
+pub(crate) async fn begin(call: &Call<Ports>, node: NodeId) -> Result<Vec<String>, OpError> {
+    let metadata = latest(call).await?;
+    let (moves, refusals) = plan(&metadata, node, &super::create::rank_nodes(call, &metadata).await);
+    for order in moves {
+        command(call, order).await?;
+    }
+    Ok(refusals)
+}
+
+pub(super) fn plan(metadata: &Metadata, node: NodeId, targets: &[NodeId]) -> (Vec<Command>, Vec<String>) {
+    let (mut moves, mut refusals, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let mut hosts = metadata.vm_hosts(None, |_| true);
+    for volume in metadata.volumes_on(node).filter(|it| !it.is_converting() && !it.is_leftover()) {
+        if seen.contains(&volume.id) {
+            continue;
+        }
+        let (here, away): (Vec<_>, Vec<_>) =
+            metadata.volumes_tied_to(volume).into_iter().partition(|it| it.worker() == node);
+        seen.extend(here.iter().map(|it| it.id));
+        let mut outcome = Err("no node that could take it answers".to_owned());
+        for target in targets.iter().filter(|target| away.iter().all(|it| it.worker() == **target)) {
+            outcome = outcome.or_else(|_| try_target(metadata, &here, *target, &mut hosts));
+        }
+        match outcome {
+            Ok(orders) => moves.extend(orders),
+            Err(reason) => refusals.extend(here.iter().map(|it| format!("volume {} stays: {reason}", it.name))),
+        }
+    }
+    (moves, refusals)
+}
+
+/// If they can move there, their VMs are added to `hosts`.
+fn try_target(
+    metadata: &Metadata,
+    volumes: &[&VolumeRecord],
+    node: NodeId,
+    hosts: &mut Vec<Host>,
+) -> Result<Vec<Command>, String> {
+    let change = VolumeChange::Convert { replicas: 1, node };
+    let orders: Vec<_> =
+        volumes.iter().map(|it| Command::ChangeVolume { name: it.name.clone(), change: change.clone() }).collect();
+    for order in &orders {
+        let envelope = CommandEnvelope::new(None, Wall::default(), order.clone());
+        if let CommandResult::Refused { message, .. } = metadata.clone().apply(metadata.applied + 1, &envelope) {
+            return Err(message);
+        }
+    }
+    let users: BTreeMap<_, _> =
+        volumes.iter().flat_map(|it| metadata.volume_users(it.id)).map(|(vm, _)| (vm.id, vm)).collect();
+    let mut filled = hosts.clone();
+    for vm in users.into_values().filter(|vm| vm.desired == VmDesired::Running) {
+        let volumes = VolumeDemand { local_on: Some(node), ..VolumeDemand::default() };
+        if let Placement::Nowhere { .. } = place(&Demand { volumes, ..metadata.vm_demand(vm, &vm.spec) }, &filled) {
+            return Err(format!("VM {} fits on no other node", vm.name));
+        }
+        filled.iter_mut().filter(|host| host.node == node).for_each(|host| host.add(&vm.name, &vm.spec));
+    }
+    *hosts = filled;
+    Ok(orders)
+}
