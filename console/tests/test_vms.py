@@ -187,3 +187,13 @@ def test_a_volume_with_a_snapshot(cluster, console):
     console.submit()
     expect(page.locator("h1")).to_have_text("Volumes")
     expect(page.get_by_role("link", name="data", exact=True)).to_have_count(0)
+
+
+@pytest.mark.long
+def test_a_volume_gets_replicas(cluster, console):
+    cluster.call("volume.create", name="mirrored", size="64M")
+    page = console.open("volumes/mirrored")
+    console.act("Replicate or move", replicas="3")
+    expect(rows(page, "Replicas")).to_contain_text(["Ready"] * 3)
+    console.check("replicas")
+    cluster.call("volume.delete", name="mirrored")

@@ -80,7 +80,9 @@ fn volume_changes() -> [VolumeChange; 7] {
 #[test]
 fn volumes() {
     let mut fixtures = Fixtures::of(CRATE, "volumes");
-    fixtures.each(|_| ClusterVersion::V3, &volume_changes());
+    let convert = VolumeChange::Convert { replicas: 3, node: NodeId(2) };
+    let changes = Vec::from_iter(volume_changes().into_iter().chain([convert.clone()]));
+    fixtures.each(|it| if *it == convert { ClusterVersion::V5 } else { ClusterVersion::V3 }, &changes);
     let record = compute::VolumeRecord {
         owner: None,
         replication: None,

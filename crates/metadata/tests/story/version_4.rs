@@ -43,7 +43,8 @@ pub fn with_version_5(state: &Metadata) -> Metadata {
     story.state.cluster_version = ClusterVersion::V5;
     story.change_job(JobChange::Put { version: None, spec: Box::new(JobSpec::new(vm_spec())) });
     story.change_job(JobChange::Missed { partition: 0, first: 2, end: 5 });
-    let node = base::NodeId(1);
+    let node = NodeId(1);
+    story.state.nodes.insert(NodeId(99), story.state.nodes[&node].clone());
     for change in [
         compute::VolumeChange::Create { node, size_mib: 16, owner: None, replicas: None },
         compute::VolumeChange::Convert { replicas: 2, node },

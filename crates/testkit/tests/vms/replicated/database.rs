@@ -37,8 +37,8 @@ fn postgresql_keeps_every_confirmed_commit() -> Result<()> {
         shell.run("muster exec db -- $BIN/pgbench -U postgres -iq postgres")?;
         for (round, fault) in (0..rounds).zip([Fault::Kill, Fault::Freeze, Fault::Cut].into_iter().cycle()) {
             let shell = shell.with(&format!("ROUND={round}"));
-            let _load =
-                shell.start("pgbench", "exec $MUSTER_BIN exec db -- $BIN/pgbench -U postgres -n -c 2 -T 600 postgres")?;
+            let _load = shell
+                .start("pgbench", "exec $MUSTER_BIN exec db -- $BIN/pgbench -U postgres -n -c 2 -T 600 postgres")?;
             let mut witness = shell.start("witness", WITNESS)?;
             let recent = "select count(*) > 20 from pgbench_history where mtime > pg_postmaster_start_time()";
             shell.soon_says(&format!("psql -Atc '{recent}' | grep t; sed -n 20p confirmed-$ROUND"), "INSERT")?;
