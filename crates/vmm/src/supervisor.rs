@@ -38,6 +38,8 @@ const HELLO_WITHIN: Duration = Duration::from_secs(180);
 /// Between presses of the power button while a guest is asked to power off. The agent may not receive the request, and a
 /// press has no effect while the guest boots.
 pub(crate) const PRESS_EVERY: Duration = Duration::from_secs(2);
+/// A paused guest that is to end may get its lease back within this time, and then write out its volumes.
+const RESUMED_WITHIN: Duration = Duration::from_secs(3);
 /// How long a hypervisor may take to exit when told to, or after it closed its control connection.
 const QUIT_WITHIN: Duration = Duration::from_secs(2);
 /// How long the last events may take to be received after the supervisor has finished.
@@ -597,12 +599,13 @@ impl Supervisor {
         let now = Instant::now();
         if let Phase::Running(running) = &mut self.phase
             && running.process.is_paused()
-            // A guest with lasting disks has no lease. It only looks paused while it is being adopted.
-            && running.lasting.is_none()
+            // A guest whose lasting disks are local has no lease. It only looks paused while it is being adopted.
+            && (running.lasting.is_none() || !self.record.exports.is_empty())
         {
             // A paused guest cannot answer. If it is to end it is killed, because it may already run elsewhere.
-            (running.since, running.heard) = (now, now);
-            if self.ending.is_some() {
+            if self.ending.is_none() {
+                (running.since, running.heard) = (now, now);
+            } else if running.lasting.is_none() || now.duration_since(running.heard) > RESUMED_WITHIN {
                 self.end_step(EndStep::Killed);
             }
             return;

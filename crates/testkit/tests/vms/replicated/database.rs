@@ -1,10 +1,10 @@
 //! PostgreSQL runs under pgbench while its hosts are killed, frozen and cut off.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use testkit::volumes::{await_host, await_whole};
-use testkit::{Cluster, Cuts, Shell, Signal, Start, VmProcess, builds};
+use testkit::{Cluster, Cuts, Shell, Signal, Start, VmProcess, builds, wait_until};
 
 use crate::witness::{PATIENCE, isolated};
 
@@ -88,5 +88,8 @@ fn disturb(cluster: &mut Cluster, cuts: &Cuts, fault: Fault) -> Result<()> {
         Fault::Cut => cuts.heal()?,
     }
     cluster.wait_ready(PATIENCE)?;
+    wait_until(Duration::from_secs(20), "the former guest is gone", || {
+        cluster.nodes[host].hypervisors().is_empty().then_some(()).context("it is not")
+    })?;
     await_whole(cluster, "data").map(drop)
 }

@@ -80,6 +80,12 @@ fn a_guest_writes_through_restarts_and_a_recovery_keeps_its_files() {
             shell.soon_says("muster exec db -- rm /round; echo written", "written")?;
         }
         shell.soon_says("muster exec db -- sh -c 'touch /enough; ls /unharmed'", "unharmed")?;
+        shell.run("muster exec db -- sh -c 'echo not synced >/data/file; md5sum /data/file' >unsynced")?;
+        cluster.nodes[0].signal(testkit::Signal::Interrupt)?;
+        cluster.nodes[0].wait_for_end(PATIENCE)?;
+        ensure!(cluster.nodes[0].hypervisors().is_empty(), "the guest has not ended");
+        cluster.nodes[0].start(&Start::Up)?;
+        shell.soon_says("holds unsynced; echo kept", "kept")?;
         shell.run("fill second")?;
         cluster.nodes.iter_mut().try_for_each(testkit::Node::kill_machine)?;
         shell.run(&format!("muster recover --data-dir {} --yes", cluster.nodes[0].data_dir.display()))?;
