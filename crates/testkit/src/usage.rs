@@ -25,8 +25,18 @@ pub fn cpu_time(processes: impl IntoIterator<Item = u32>) -> anyhow::Result<Dura
 /// Memory that a process has; 0 if it has ended.
 #[must_use]
 pub fn resident_mib(pid: u32) -> u64 {
+    mebibytes(pid, "VmRSS:")
+}
+
+/// The same without the pages of its program.
+#[must_use]
+pub fn anonymous_mib(pid: u32) -> u64 {
+    mebibytes(pid, "RssAnon:")
+}
+
+fn mebibytes(pid: u32, field: &str) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap_or_default();
+    let line = status.lines().find_map(|line| line.strip_prefix(field)).unwrap_or_default();
     line.split_whitespace().next().and_then(|text| text.parse::<u64>().ok()).unwrap_or(0) / 1_024
 }
 

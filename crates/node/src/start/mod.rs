@@ -322,6 +322,7 @@ impl Parts {
             services: &services,
             tree: &tree,
             config,
+            io_threads: transport.io_threads(),
             ports: listeners.ports(),
         };
         vms::serve(&host)?;

@@ -14,6 +14,7 @@ use futures::{FutureExt, StreamExt};
 use nbd::{Command, Errno, Export, Handshake, Progress, Request, Session};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufWriter};
 use tokio::net::UnixStream;
+use tokio::task::JoinSet;
 use volume::limits::BLOCK_BYTES;
 use volume::{blocks_of, extent_of};
 use workers::{Context, VolumeClient};
@@ -26,10 +27,15 @@ const BUFFER_BYTES: usize = 64 << 10;
 struct Server {
     context: Context,
     connections: AtomicU64,
+    threads: runtime::IoThreads,
 }
 
 pub(super) fn serve(host: &VmHost<'_>) {
-    host.vmm.set_volume_server(Arc::new(Server { context: host.services.context.clone(), connections: 0.into() }));
+    host.vmm.set_volume_server(Arc::new(Server {
+        context: host.services.context.clone(),
+        connections: 0.into(),
+        threads: host.io_threads.clone(),
+    }));
 }
 
 impl vmm::VolumeServer for Server {
@@ -38,29 +44,31 @@ impl vmm::VolumeServer for Server {
     }
 
     fn serve(&self, grant: VolumeGrant, connection: UnixStream) -> BoxFuture<'_, ()> {
+        // These threads run the core that they wake, which saves two wakes for each request.
+        let mut task = JoinSet::new();
+        let number = self.connections.fetch_add(1, Ordering::Relaxed);
+        task.spawn_on(converse(self.context.clone(), grant, number, connection), self.threads.next());
         Box::pin(async move {
-            if let Err(error) = self.converse(grant, connection).await {
+            if let Some(Ok(Err(error))) = task.join_next().await {
                 tracing::info!(volume = grant.volume, %error, "a connection to a volume has ended");
             }
         })
     }
 }
 
-impl Server {
-    async fn converse(&self, grant: VolumeGrant, mut stream: UnixStream) -> io::Result<()> {
-        let number = self.connections.fetch_add(1, Ordering::Relaxed);
-        let (client, blocks) = VolumeClient::attach(&self.context, grant, number).await.map_err(io::Error::other)?;
-        let (mut input, mut output) = (BytesMut::new(), Vec::new());
-        let mut handshake =
-            Handshake::begin(Export { bytes: blocks * BLOCK_BYTES, is_read_only: !grant.writes }, &mut output);
-        loop {
-            let progress = handshake.advance(&mut input, &mut output).map_err(io::Error::other)?;
-            stream.write_all(&std::mem::take(&mut output)).await?;
-            match progress {
-                Progress::Done(session) => return transmit(&client, session, stream, input).await,
-                Progress::NeedsInput if stream.read_buf(&mut input).await? > 0 => {}
-                Progress::NeedsInput | Progress::Aborted => return Ok(()),
-            }
+async fn converse(context: Context, grant: VolumeGrant, number: u64, stream: UnixStream) -> io::Result<()> {
+    let mut stream = UnixStream::from_std(stream.into_std()?)?;
+    let (client, blocks) = VolumeClient::attach(&context, grant, number).await.map_err(io::Error::other)?;
+    let (mut input, mut output) = (BytesMut::new(), Vec::new());
+    let mut handshake =
+        Handshake::begin(Export { bytes: blocks * BLOCK_BYTES, is_read_only: !grant.writes }, &mut output);
+    loop {
+        let progress = handshake.advance(&mut input, &mut output).map_err(io::Error::other)?;
+        stream.write_all(&std::mem::take(&mut output)).await?;
+        match progress {
+            Progress::Done(session) => return transmit(&client, session, stream, input).await,
+            Progress::NeedsInput if stream.read_buf(&mut input).await? > 0 => {}
+            Progress::NeedsInput | Progress::Aborted => return Ok(()),
         }
     }
 }

@@ -15,6 +15,7 @@ pub(crate) struct VmHost<'a> {
     pub services: &'a Services,
     pub tree: &'a runtime::Supervisor,
     pub config: &'a Config,
+    pub io_threads: runtime::IoThreads,
     /// The ports on which this node listens for clients.
     pub ports: std::collections::BTreeSet<u16>,
 }

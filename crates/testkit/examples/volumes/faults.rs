@@ -27,13 +27,23 @@ pub fn measure(folder: &Folder) -> Result<()> {
         await_whole(cluster, "raw").map(|_| seconds)
     })?;
     println!("the guest's daemon is killed and started: the next write ends after {restart:.2} s");
-    shell.run("muster vm delete raw; muster volume create data --replicas 3")?;
+    shell.run("muster vm delete raw; muster volume create data --replicas 3; muster volume create local")?;
+    for flags in ["", "--volume local:/data", "--volume data:/data"] {
+        println!("vm create --wait {flags}: {:.1} s", rounds(|| boot(shell, flags))?);
+    }
     for (name, flags) in [("without", ""), ("with", "--volume data:/data")] {
         shell.run(&format!("muster vm create {name} {flags} --wait"))?;
         println!("its host is killed: a VM {name} a volume runs after {:.1} s", rounds(|| fail_over(cluster, name))?);
         shell.run(&format!("muster vm delete {name}"))?;
     }
     Ok(())
+}
+
+fn boot(shell: &Shell, flags: &str) -> Result<f64> {
+    let began = Instant::now();
+    shell.run(&format!("muster vm create boot {flags} --wait"))?;
+    let seconds = began.elapsed().as_secs_f64();
+    shell.run("muster vm delete boot; muster vm wait boot --until gone").map(|_| seconds)
 }
 
 fn revive(cluster: &mut Cluster, place: usize) -> Result<()> {

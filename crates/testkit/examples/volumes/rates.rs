@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 use testkit::volumes::export;
-use testkit::{Cluster, Folder, Node, Process, Shell, cpu_time, resident_mib, written_bytes};
+use testkit::{Cluster, Folder, Node, Process, Shell, anonymous_mib, cpu_time, written_bytes};
 
 use crate::{ROUNDS, SINGLE_WRITES, VOLUME, ceph, fio, median, rounds};
 
@@ -53,7 +53,7 @@ pub fn measure(folder: &Folder) -> Result<()> {
     let cluster = Cluster::start(folder, 3)?;
     let nodes: &[u32] = &Vec::from_iter(cluster.nodes.iter().filter_map(Node::pid));
     let memory =
-        |when| println!("resident MiB {when}: {:?}", Vec::from_iter(nodes.iter().map(|pid| resident_mib(*pid))));
+        |when| println!("anonymous MiB {when}: {:?}", Vec::from_iter(nodes.iter().map(|pid| anonymous_mib(*pid))));
     memory("without a volume");
     let shell = &export(folder, &cluster, "100G")?
         .with(&format!("export CEPH_CONF=$PWD/ceph.conf KAFKA={}", cluster.nodes[0].kafka));
