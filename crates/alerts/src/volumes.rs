@@ -135,14 +135,14 @@ pub(crate) fn volume_problems(facts: &Facts<'_>) -> Vec<Alert> {
         let (severity, remedy) = match problem {
             VolumeProblem::Stalled => (
                 Critical,
-                "its guest waits until most of these nodes work again; if they are gone for good, see `muster recover`"
+                "its reads and writes wait until most of these nodes work again; if they are gone for good, see `muster recover`"
                     .into(),
             ),
             VolumeProblem::Damaged => {
                 (Critical, "reading there fails; restore a snapshot or a backup, and check the disks".into())
             }
             VolumeProblem::Degraded => {
-                (Warning, format!("repair or replace the node; `muster volume inspect {name}` shows the progress"))
+                (Warning, format!("repair, replace or add a node; `muster volume inspect {name}` shows each replica"))
             }
         };
         let state = problem.as_str();

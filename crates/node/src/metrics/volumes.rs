@@ -42,8 +42,8 @@ pub(super) fn write(replicas: &[VolumeReplica], out: &mut Exposition) {
     family(
         "muster_volume_catch_up_ratio",
         Kind::Gauge,
-        "Progress of that replica's catch-up or rebuild; 1 without one.",
-        |it| f64::from(it.status.catch_up_percent.unwrap_or(100)) / 100.0,
+        "Progress of that replica's catch-up or rebuild; 1 once it is ready.",
+        |it| f64::from(it.status.catch_up_percent.unwrap_or(100 * u8::from(it.is_ready))) / 100.0,
     );
     family("muster_volume_written_bytes_total", Kind::Counter, "Data that it has applied from its log.", |it| {
         it.status.written_bytes as f64

@@ -15,7 +15,7 @@ struct Input {
     /// The node's name or id.
     #[schemars(length(min = 1, max = 63))]
     node: String,
-    /// Override the check that topics keep as many replicas as their replication factor says.
+    /// Override the check that topics and volumes keep as many replicas as they should have.
     #[serde(default)]
     force: bool,
 }
@@ -46,6 +46,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<NodeRemovalStatus, OpErr
         }
         if !input.force {
             check_topics(&metadata, node)?;
+            super::check_volumes(&metadata, node)?;
         }
     }
     change(&call, node, Command::RemoveNode { node, dead: false, successor: None }).await

@@ -75,7 +75,8 @@ pub(crate) fn going(metadata: &Metadata, node: NodeId) -> NodeRemovalStatus {
     let departed = metadata.departed.get(&node).map(|departed| departed.name.clone());
     let (replicas, vms) = load(metadata, node);
     let name = departed.unwrap_or_else(|| node_name(metadata, node));
-    let volumes = metadata.volumes_on(node).map(|volume| volume.name.clone()).collect();
+    let volumes =
+        metadata.volumes_on(node).filter(|volume| !volume.is_leftover()).map(|volume| volume.name.clone()).collect();
     let unmovable = unmovable(metadata, node);
     NodeRemovalStatus { id: node.0, name, lifecycle: lifecycle.into(), replicas, vms, unmovable, volumes }
 }
@@ -133,6 +134,16 @@ pub(crate) fn kept_by(metadata: &Metadata, node: NodeId) -> Option<String> {
         return Some(format!("VM {} cannot move, because {tie}: update or delete it", vm.name));
     }
     let on = |partition: &metadata::PartitionRecord, node: NodeId| partition.replicas.iter().any(|r| r.node == node);
+    let is_dead = |node| metadata.nodes.get(&node).is_some_and(|it| it.lifecycle == NodeLifecycle::Removing);
+    let lacks_majority = |group: &&metadata::PartitionRecord| {
+        let voters = || group.replicas.iter().filter(|it| it.voter);
+        on(group, node) && 2 * voters().filter(|it| is_dead(it.node)).count() >= voters().count()
+    };
+    if let Some(volume) = metadata.partitions.values().filter(lacks_majority).find_map(|it| it.volume()) {
+        return Some(format!(
+            "volume {volume} has no majority without it: delete that volume, or keep it with `muster recover` on a node that has a replica"
+        ));
+    }
     let nowhere = |partition: &&metadata::PartitionRecord| {
         let room = metadata.nodes.keys().any(|other| metadata.takes_replicas(*other) && !on(partition, *other));
         on(partition, node) && metadata.replica_plan(partition).missing > 0 && !room
@@ -188,6 +199,23 @@ fn check_topics(metadata: &Metadata, node: NodeId) -> Result<(), OpError> {
         count(short.len(), "topic"),
         node_name(metadata, node),
         shown.join(", ")
+    );
+    Err(OpError::failed_precondition(message).hint("add a node first, or use `--force` to override"))
+}
+
+/// The same for volumes.
+fn check_volumes(metadata: &Metadata, node: NodeId) -> Result<(), OpError> {
+    let others = metadata.staying().filter(|other| other.member.node != node).count();
+    let Some(volume) =
+        metadata.volumes.values().find(|it| it.replication.is_some() && usize::from(it.replicas()) > others)
+    else {
+        return Ok(());
+    };
+    let message = format!(
+        "volume {} would have fewer than {} replicas without {}",
+        volume.name,
+        volume.replicas(),
+        node_name(metadata, node)
     );
     Err(OpError::failed_precondition(message).hint("add a node first, or use `--force` to override"))
 }

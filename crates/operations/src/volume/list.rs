@@ -39,7 +39,7 @@ const COLUMNS: &[Column] = &[
 pub(crate) fn operation() -> Operation<Ports> {
     let empty = "no volumes; create one with `muster volume create NAME`";
     Operation::new("volume.list", "List the volumes", (Method::Get, "/v1/volumes"), run)
-        .docs("Shows each volume with its node and the VMs that it is attached to. The space used includes its snapshots.")
+        .docs("Shows each volume with its node, or the leader of its replicas, and the VMs that it is attached to. The space used includes its snapshots.")
         .examples(&[Example { command: "muster volume list", says: "every volume" }])
         .guard(Guard::Handler)
         .reads_state()

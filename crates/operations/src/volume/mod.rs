@@ -103,8 +103,11 @@ pub struct VolumeView {
 fn view(call: &Call<Ports>, metadata: &Metadata, volume: &VolumeRecord) -> VolumeView {
     let failure = volume.failure.as_ref().filter(|failure| Some(failure.task) > volume.succeeded);
     let failure = failure.map_or("", |failure| &failure.reason);
+    let target = format!("to {}", node_name(metadata, volume.worker()));
     let (state, reason) = match volume.change() {
         _ if metadata.volume_is_lost(volume) => ("lost", volume.cause_of_loss()),
+        Some(change) if volume.is_leftover() => (change.state(), "these files are left over, and nothing needs them"),
+        Some(change) if volume.worker() != volume.node => (change.state(), target.as_str()),
         Some(change) => (change.state(), ""),
         None if volume.succeeded.is_none() => ("failed", failure),
         None if failure.is_empty() && volume.unclean.is_some() => {
@@ -130,7 +133,7 @@ fn view(call: &Call<Ports>, metadata: &Metadata, volume: &VolumeRecord) -> Volum
         vms: metadata
             .volume_users(volume.id)
             .map(|(vm, _)| vm.name.clone())
-            .filter(|name| call.principal.sees(name))
+            .filter(|name| call.principal.sees(name) && !volume.is_leftover())
             .collect(),
         project: volume.project().map(str::to_owned),
         cache: volume.is_cache(),
@@ -145,6 +148,10 @@ fn current_view(call: &Call<Ports>, metadata: &Metadata, volume: &VolumeRecord, 
     let mut recorded = view(call, metadata, volume);
     if let Some(leader) = reports.leader(volume) {
         recorded.node = node_name(metadata, leader);
+    } else if !recorded.nodes.contains(&recorded.node)
+        && let Some(first) = recorded.nodes.first()
+    {
+        recorded.node = first.clone();
     }
     let problem = match volume.local_node() {
         Some(node) => reports.silent.get(metadata, node).map(|silence| ("unreachable", silence.reason, silence.ms)),
@@ -192,6 +199,10 @@ fn size_mib(size: &str) -> Result<u64, OpError> {
 fn summary(volume: VolumeView, what: &str) -> String {
     let name = human::one_line(&volume.name);
     let nodes = if volume.replicas > 1 { volume.nodes.join(", ") } else { volume.node };
-    let caveat = if volume.replicas == 2 { "; it stalls while either is down, so prefer 3 replicas" } else { "" };
+    let caveat = match usize::from(volume.replicas) {
+        wanted if wanted > volume.nodes.len() => "; it is degraded until more nodes answer",
+        2 => "; it stalls while either is down, so prefer 3 replicas",
+        _ => "",
+    };
     format!("volume {name} {what}: {} on {}{caveat}", human::mebibytes(volume.size_mib), human::one_line(&nodes))
 }

@@ -26,7 +26,7 @@ pub(super) struct VolumeCopy {
     percent: Option<u8>,
     /// Why it is failing.
     reason: String,
-    /// What it has fetched in order to catch up, since its node started.
+    /// What it has fetched because the log no longer had it, since its node started.
     fetched_bytes: u64,
     /// The damaged blocks that it has replaced, since its node started.
     repaired_blocks: u64,

@@ -30,7 +30,7 @@ pub(super) struct Step {
     /// How much is copied; null if the volume's node does not answer.
     percent: Option<u8>,
     /// Null once it is deleted.
-    volume: Option<VolumeView>,
+    pub volume: Option<VolumeView>,
 }
 
 pub(super) struct Task {
@@ -82,7 +82,8 @@ impl Task {
         } else if now.since(*heard) > SILENCE_MAX {
             return Err(self.unfinished(ErrorCode::Unreachable, "does not answer"));
         }
-        Ok(Step { done: false, percent, volume: self.view().ok() })
+        let volume = self.view().ok().map(|view| VolumeView { node: node_name(&self.metadata, node), ..view });
+        Ok(Step { done: false, percent, volume })
     }
 
     /// Whether it has succeeded by `deadline`.

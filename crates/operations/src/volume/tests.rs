@@ -169,10 +169,15 @@ fn a_replicated_volume_shows_what_it_lacks() {
         world.value("volume.create", json!({ "name": "b", "node": "2", "replicas": 3 })),
         "only for a local volume",
     );
+    refused(world.value("node.leave", json!({ "node": "3" })), "would have fewer than 3 replicas");
     for (node, state) in [(3, "degraded"), (2, "stalled")] {
         world.mood(node, crate::testing::Mood::Fails("it is down"));
         let volume = inspect(&world, "a");
         assert_eq!([&volume["state"], &volume["copies"][node as usize - 1]["state"]], [state, "unreachable"]);
+        refused(
+            world.items("volume.update", json!({ "name": "a", "replicas": 1, "node": "3" })),
+            "node3 does not answer",
+        );
     }
 }
 

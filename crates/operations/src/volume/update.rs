@@ -10,6 +10,7 @@ use serde::Deserialize;
 
 use super::task::{self, Step, Task};
 use crate::common::{find_node, latest};
+use crate::silent_nodes::SilentNodes;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -38,12 +39,12 @@ pub(crate) fn operation() -> Operation<Ports> {
         ])
         .changes_state(Permission::Operate, Idempotency::Idempotent)
         .positional_names(&["name"])
-        .text(|step| task::text(step, "is updated"))
+        .text(text)
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Step>, OpError> {
     if input.replicas.is_none() && input.node.is_none() {
-        return Err(OpError::field("replicas", "or `--node` is required"));
+        return Err(OpError::field("replicas", "is required unless you name a node"));
     }
     let metadata = latest(&call).await?;
     let volume = super::find(&metadata, &input.name)?;
@@ -64,8 +65,31 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Step>, OpError> {
     };
     Ok(match earlier {
         Some(id) => Task { call, name: input.name, id, metadata }.follow(),
-        None => Task::begin(call, &input.name, change).await?.follow(),
+        None => {
+            if replicas.min(volume.replicas()) == 1 {
+                check_copy(&call, &metadata, volume, node).await?;
+            }
+            Task::begin(call, &input.name, change).await?.follow()
+        }
     })
+}
+
+/// A copy stops the volume's VMs, so it does not begin if it is known to fail.
+async fn check_copy(
+    call: &Call<Ports>,
+    metadata: &Metadata,
+    volume: &VolumeRecord,
+    target: NodeId,
+) -> Result<(), OpError> {
+    let now = super::current_view(call, metadata, volume, &super::Reports::collect(call, metadata, vec![volume]).await);
+    let reason = if matches!(now.state.as_str(), "unreachable" | "stalled") {
+        now.reason
+    } else if SilentNodes::among(call, [target].into()).await.get(metadata, target).is_some() {
+        format!("{} does not answer", metadata.member_name(target))
+    } else {
+        return Ok(());
+    };
+    Err(OpError::failed_precondition(format!("volume {} cannot be copied now: {reason}", volume.name)))
 }
 
 /// A volume that becomes local goes to the node of its VM, or else to one with a replica.
@@ -74,4 +98,13 @@ pub(super) fn default_node(metadata: &Metadata, volume: &VolumeRecord) -> NodeId
         metadata.volume_claims(volume.id).filter_map(|(_, spec, pinned)| pinned.or(metadata.volumes_node(spec)));
     let mut candidates = of_users.chain([volume.node]).chain(super::replicas::holders(metadata, volume));
     volume.local_node().or_else(|| candidates.find(|node| metadata.takes_replicas(*node))).unwrap_or(volume.node)
+}
+
+fn text(step: Step) -> String {
+    let done = match &step.volume {
+        Some(volume) if volume.replicas > 1 => format!("is set to {} replicas", volume.replicas),
+        Some(volume) => format!("is local to {}", volume.node),
+        None => String::new(),
+    };
+    task::text(step, &done)
 }
