@@ -10,7 +10,7 @@ use volume::{Status, Trouble};
 use crate::Facts;
 use crate::kinds::alert;
 
-/// What a node tells of its replica.
+/// A node's report on its replica, or the lack of one.
 #[derive(Clone, Copy)]
 pub enum Sighting<'a> {
     Silent,

@@ -223,7 +223,7 @@ fn unstamp(block: u64, stored: &[u8; STAMP]) -> Option<(u64, u32)> {
     ((1..u64::MAX).contains(&index) && stamp(block, index, crc) == *stored).then_some((index, crc))
 }
 
-/// What a bad sector withholds is filled with bytes that fail the verification.
+/// An unreadable piece is filled with bytes that fail the verification.
 fn read(files: &mut dyn Files, file: File, blocks: &Range<u64>) -> Result<Bytes> {
     let mut buffer = vec![0; file.offset(blocks.end - blocks.start) as usize];
     match files.read(file, file.offset(blocks.start), &mut buffer) {

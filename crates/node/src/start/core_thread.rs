@@ -40,7 +40,7 @@ pub(super) struct Queues {
     pub mail: mpsc::Receiver<Event>,
 }
 
-/// What only the first engine has.
+/// The node's sinks and the events of its VMs, which only the first engine gets.
 type First = (NodeSinks, mpsc::Receiver<Event>);
 
 /// What the engines of a node are connected with.

@@ -26,7 +26,7 @@ pub(super) struct VolumeCopy {
     percent: Option<u8>,
     /// Why it is failing.
     reason: String,
-    /// What it has fetched because the log no longer had it, since its node started.
+    /// The bytes that it has fetched because the log no longer had them, since its node started.
     fetched_bytes: u64,
     /// The damaged blocks that it has replaced, since its node started.
     repaired_blocks: u64,
@@ -34,7 +34,7 @@ pub(super) struct VolumeCopy {
     folder: String,
 }
 
-/// What the nodes of some volumes say now.
+/// The current reports of the nodes that store some volumes.
 #[derive(Default)]
 pub(super) struct Reports {
     /// Among the nodes of local volumes.
