@@ -7,7 +7,8 @@ const BLOCKS: u64 = 1_024;
 const BLOCK: u64 = nbd::BLOCK_BYTES as u64;
 
 pub(crate) fn conversation(input: &[u8]) -> bool {
-    let (mut input, mut output) = (BytesMut::from(input), Vec::new());
+    let mut input = BytesMut::from(input);
+    let mut output = Vec::new();
     let is_read_only = input.len() % 2 == 1;
     let mut handshake = Handshake::begin(Export { bytes: BLOCKS * BLOCK, is_read_only }, &mut output);
     let Ok(Progress::Done(session)) = handshake.advance(&mut input, &mut output) else { return false };
@@ -37,7 +38,8 @@ pub(crate) fn conversations() -> Vec<Vec<u8>> {
         [&[0x25, 0x60, 0x95, 0x13, 0, 0, 0, kind][..], &[7; 8], &BLOCK.to_be_bytes(), &nbd::BLOCK_BYTES.to_be_bytes()]
             .concat()
     };
-    let (flags, context) = (vec![0, 0, 0, 3], option(10, b"\0\0\0\0\0\0\0\x01\0\0\0\x0fbase:allocation"));
+    let flags = vec![0, 0, 0, 3];
+    let context = option(10, b"\0\0\0\0\0\0\0\x01\0\0\0\x0fbase:allocation");
     vec![
         [
             flags.clone(),

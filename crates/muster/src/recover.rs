@@ -53,6 +53,7 @@ fn tell_of(done: &Recovered, report: &Report, data_dir: &Path, format: Format) -
         "incarnation": done.incarnation, "recovery": done.recovery, "old_journal": done.old_journal,
         "nodes_removed": gone.len(), "nodes_lost": gone, "partitions_lost": lost,
         "vms_stopped": report.vms_elsewhere, "tokens_revoked": report.tokens,
+        "unusable_images": done.unusable_images.iter().map(|(volume, path)| json!({ "volume": volume, "path": path })).collect::<Vec<_>>(),
     });
     let mut text = format!(
         "Node {} ({}) is the whole cluster now: incarnation {}, recovery {}.\n",
@@ -61,6 +62,12 @@ fn tell_of(done: &Recovered, report: &Report, data_dir: &Path, format: Format) -
     if !gone.is_empty() {
         text.push_str("\nRemoved for good; their data will be refused if they come back:\n");
         gone.iter().for_each(|member| text.push_str(&format!("  {}\n", called(member))));
+    }
+    if !done.unusable_images.is_empty() {
+        text.push_str("\nThese replicas of volumes or their snapshots are inconsistent, but may be the last copies. Save them before you delete the old journal:\n");
+        done.unusable_images
+            .iter()
+            .for_each(|(volume, path)| text.push_str(&format!("  {volume}: {}\n", path.display())));
     }
     text.push_str(&format!(
         "\nNext:\n  Start this node as before: {} up --data-dir {} ...\n  \
@@ -187,7 +194,7 @@ fn losses(report: &Report) -> String {
         text.push_str(&format!("  partition {}: it has no replica here and starts again empty\n", name(lost)));
     }
     for volume in &report.volumes_elsewhere {
-        text.push_str(&format!("  volume {volume}: it is on another node, where its files stay\n"));
+        text.push_str(&format!("  volume {volume}: it has no usable copy here; its files on other nodes stay\n"));
     }
     for vm in &report.vms_elsewhere {
         text.push_str(&format!("  VM {vm}: it ran on another node and stays stopped until `muster vm start {vm}`\n"));

@@ -64,7 +64,9 @@ impl Handshake {
             return Err(Violation("unknown flags"));
         }
         while let Some(mut head) = input.get(..OPTION_HEAD_BYTES) {
-            let (magic, option, length) = (head.get_u64(), head.get_u32(), head.get_u32() as usize);
+            let magic = head.get_u64();
+            let option = head.get_u32();
+            let length = head.get_u32() as usize;
             if magic != OPTION_MAGIC || length > OPTION_BYTES_MAX {
                 return Err(Violation("a malformed option"));
             }

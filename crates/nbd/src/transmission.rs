@@ -69,8 +69,12 @@ impl Session {
     pub fn decode(&self, input: &mut BytesMut) -> Result<Option<Request>, Violation> {
         let Some(mut head) = input.get(..HEAD_BYTES) else { return Ok(None) };
         // Every write is durable when it is answered, and every reply has one chunk. So no flag changes anything.
-        let (magic, _flags, kind) = (head.get_u32(), head.get_u16(), head.get_u16());
-        let (cookie, offset, length) = (head.get_u64(), head.get_u64(), head.get_u32());
+        let magic = head.get_u32();
+        let _flags = head.get_u16();
+        let kind = head.get_u16();
+        let cookie = head.get_u64();
+        let offset = head.get_u64();
+        let length = head.get_u32();
         let payload = if kind == CMD_WRITE { length } else { 0 };
         if magic != REQUEST_MAGIC || payload > PAYLOAD_BYTES_MAX {
             return Err(Violation("a malformed request, or a write of more than 1 MiB"));

@@ -276,7 +276,8 @@ impl SimConfig {
             };
         }
         if matches!(mistake, Mistake::Code(plant) if OF_VOLUMES.contains(&plant)) {
-            let (plant, clients) = (Some(mistake), Some(0));
+            let plant = Some(mistake);
+            let clients = Some(0);
             return SimConfig {
                 seconds: 15,
                 clients,

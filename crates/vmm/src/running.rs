@@ -59,6 +59,8 @@ pub(crate) struct Running {
     pub(crate) since: Instant,
     /// When the agent was last heard.
     pub(crate) heard: Instant,
+    /// Since when the guest has been paused although it is to end.
+    pub(crate) stalled: Option<Instant>,
     /// True while the agent is reported as silent.
     pub(crate) silent: bool,
     directory: PathBuf,
@@ -132,6 +134,7 @@ impl Running {
             info: None,
             since: now,
             heard: now,
+            stalled: None,
             silent: false,
             directory,
             console: Some(console),

@@ -605,10 +605,15 @@ impl Supervisor {
             // A paused guest cannot answer. If it is to end it is killed, because it may already run elsewhere.
             if self.ending.is_none() {
                 (running.since, running.heard) = (now, now);
-            } else if running.lasting.is_none() || now.duration_since(running.heard) > RESUMED_WITHIN {
+            } else if running.lasting.is_none()
+                || now.duration_since(*running.stalled.get_or_insert(now)) > RESUMED_WITHIN
+            {
                 self.end_step(EndStep::Killed);
             }
             return;
+        }
+        if let Phase::Running(running) = &mut self.phase {
+            running.stalled = None;
         }
         if self.ending.is_some() {
             return self.continue_ending(now);

@@ -112,7 +112,17 @@ pub enum Content {
         bytes: Bytes,
     },
     #[n(2)]
-    Damaged,
+    Damaged {
+        /// The entry that has written them, unless their stamps are damaged too.
+        #[n(0)]
+        index: Option<u64>,
+    },
+}
+
+impl Run {
+    pub(crate) fn is_damaged(&self) -> bool {
+        matches!(self.content, Content::Damaged { .. })
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]

@@ -115,7 +115,7 @@ impl Done {
     #[must_use]
     pub fn of_read(first: u64, stamps: &[u8], data: Bytes) -> Done {
         let runs = verify(first, stamps, &data);
-        if runs.iter().all(|run| run.content != Content::Damaged) { Done::Data(data) } else { Done::Runs(runs) }
+        if runs.iter().all(|run| !run.is_damaged()) { Done::Data(data) } else { Done::Runs(runs) }
     }
 }
 
@@ -192,8 +192,14 @@ fn change(files: &mut dyn Files, change: &Change, is_short_of_space: bool) -> Re
         Change::Put(Run { blocks, content: Content::Hole }) => [File::Disk, File::Stamps]
             .into_iter()
             .try_for_each(|file| files.punch(file, file.offset(blocks.start)..file.offset(blocks.end))),
-        Change::Put(Run { blocks, content: Content::Damaged }) => {
-            files.write(File::Stamps, File::Stamps.offset(blocks.start), &[0xff; STAMP].repeat(blocks.clone().count()))
+        Change::Put(Run { blocks, content: Content::Damaged { index: lost } }) => {
+            // An earlier pass may have copied these blocks while they were sound.
+            let is_sound_copy = |run: &Run| matches!(run.content, Content::Data { index, .. } if Some(index) == *lost);
+            scan(files, blocks, 0)?.into_iter().filter(|run| !is_sound_copy(run)).try_for_each(
+                |Run { blocks, .. }| {
+                    files.write(File::Stamps, File::Stamps.offset(blocks.start), &[0xff; STAMP].repeat(blocks.count()))
+                },
+            )
         }
         Change::Put(Run { blocks, content: Content::Data { index, bytes } }) => {
             if is_short_of_space && read(files, File::Stamps, blocks)?.as_chunks().0.contains(&[0; STAMP]) {
@@ -219,7 +225,8 @@ fn stamp(block: u64, index: u64, crc: u32) -> [u8; STAMP] {
 /// The index and checksum in a sound stamp of written data.
 fn unstamp(block: u64, stored: &[u8; STAMP]) -> Option<(u64, u32)> {
     let fields = u128::from_le_bytes(*stored);
-    let (index, crc) = (fields as u64, (fields >> 64) as u32);
+    let index = fields as u64;
+    let crc = (fields >> 64) as u32;
     ((1..u64::MAX).contains(&index) && stamp(block, index, crc) == *stored).then_some((index, crc))
 }
 
@@ -254,20 +261,22 @@ fn scan(files: &mut dyn Files, blocks: &Range<u64>, since: u64) -> Result<Vec<Ru
 }
 
 fn verify(first: u64, stamps: &[u8], data: &Bytes) -> Vec<Run> {
-    // A hole has the index 0, and a damaged block has none.
+    // A hole has the index 0, and a damaged block is an error.
     let index_of = |((block, stored), data): ((u64, &[u8; STAMP]), &[u8])| match unstamp(block, stored) {
-        Some((index, crc)) => (crc == crc32c::crc32c(data) || planted(Plant::BlocksNotVerified)).then_some(index),
-        None => (*stored == [0; STAMP] && data == [0; BLOCK]).then_some(0),
+        Some((index, crc)) => {
+            (crc == crc32c::crc32c(data) || planted(Plant::BlocksNotVerified)).then_some(index).ok_or(Some(index))
+        }
+        None => (*stored == [0; STAMP] && data == [0; BLOCK]).then_some(0).ok_or(None),
     };
     let indexes: Vec<_> = (first..).zip(stamps.as_chunks().0).zip(data.chunks(BLOCK)).map(index_of).collect();
     let mut end = 0;
-    let run = |equal: &[Option<u64>]| {
+    let run = |equal: &[std::result::Result<u64, Option<u64>>]| {
         let start = end;
         end += equal.len();
         let content = match equal[0] {
-            None => Content::Damaged,
-            Some(0) => Content::Hole,
-            Some(index) => Content::Data { index, bytes: data.slice(start * BLOCK..end * BLOCK) },
+            Err(index) => Content::Damaged { index },
+            Ok(0) => Content::Hole,
+            Ok(index) => Content::Data { index, bytes: data.slice(start * BLOCK..end * BLOCK) },
         };
         Run { blocks: first + start as u64..first + end as u64, content }
     };

@@ -13,7 +13,7 @@ pub const TABLE_ROWS_MAX: u64 = 1 << 17;
 /// The extents in one list of changes.
 pub const LISTED_EXTENTS_MAX: usize = 1_024;
 /// A leader takes no writes while so many applied bytes wait for its image. A follower holds twice as many.
-pub const BACKLOG_BYTES_MAX: u64 = 8 << 20;
+pub const BACKLOG_BYTES_MAX: u64 = 4 << 20;
 /// Fewer bytes wait for the next tick, so that a small write wakes no thread.
 pub const WRITE_BATCH_BYTES: u64 = 512 << 10;
 /// The reads of one image that are under way.

@@ -70,6 +70,8 @@ enum Purpose<C> {
 }
 
 pub struct Replica<C> {
+    /// The log that all volumes of the node share takes no writes.
+    pub is_log_full: bool,
     state: State,
     applied: u64,
     /// An earlier process may have written the entries up to here, and a crash may have torn them.
@@ -93,7 +95,7 @@ pub struct Replica<C> {
 }
 
 fn damaged_blocks(runs: &[Run]) -> impl Iterator<Item = u64> {
-    runs.iter().filter(|run| run.content == Content::Damaged).flat_map(|run| run.blocks.clone())
+    runs.iter().filter(|run| run.is_damaged()).flat_map(|run| run.blocks.clone())
 }
 
 fn data_bytes(runs: &[Run]) -> u64 {
@@ -105,7 +107,7 @@ fn digest(runs: &[Run]) -> u64 {
     runs.iter().fold(0, |digest, run| {
         let (index, crc) = match &run.content {
             Content::Hole => (0, 0),
-            Content::Damaged => (0, 1),
+            Content::Damaged { index } => (index.unwrap_or(0), 1),
             Content::Data { index, bytes } => (*index, crc32c::crc32c(bytes)),
         };
         base::hash64(&[digest, run.blocks.start, run.blocks.end, index, crc.into()])
@@ -117,6 +119,7 @@ impl<C> Replica<C> {
     #[must_use]
     pub fn new(unsynced_bytes_max: u64, now: Mono) -> Self {
         Replica {
+            is_log_full: false,
             state: State::default(),
             applied: 0,
             uncertain: 0,
@@ -229,6 +232,11 @@ impl<C> Replica<C> {
 
     #[must_use]
     pub fn trouble(&self) -> Option<Trouble> {
+        self.image_trouble().or(self.is_log_full.then_some(Trouble::Full))
+    }
+
+    #[must_use]
+    pub fn image_trouble(&self) -> Option<Trouble> {
         self.queue.trouble(self.awaits_sync())
     }
 
@@ -302,7 +310,8 @@ impl<C> Replica<C> {
         let is_same =
             |it: &Purpose<C>| matches!(it, Purpose::Peer { node, part, .. } if *node == from && part.pull == pull);
         // An unsettled leader may need this follower in order to commit and settle. Its blocks may be as new as `newest`.
-        let (was_settled, newest) = (self.is_settled(), self.uncertain.max(self.ahead));
+        let was_settled = self.is_settled();
+        let newest = self.uncertain.max(self.ahead);
         let can_tell = was_settled || pull.reason != PullReason::Compare && newest != UNREAD;
         let has_it = can_tell && self.applied >= through && extent < self.state.table.extents;
         if has_it && self.queue.takes_reads() && !self.queue.purposes().any(is_same) {

@@ -217,7 +217,8 @@ fn read_volume(found: &RecoveredGroup, journal: &mut SyncJournal<'_>) -> Result<
         Ok(())
     })?;
     let voter = membership.voters.contains(&found.replica) || membership.voters_outgoing.contains(&found.replica);
-    let (end, begins) = (LogEnd::of(found), found.checkpoint.clone());
+    let end = LogEnd::of(found);
+    let begins = found.checkpoint.clone();
     Ok(state.is_sealed.then_some(Remains {
         end,
         first_offset: 0,
@@ -264,7 +265,8 @@ pub(super) fn read_partition(
         Ok(())
     })?;
     let voter = membership.voters.contains(&found.replica) || membership.voters_outgoing.contains(&found.replica);
-    let (end, begins) = (LogEnd::of(found), found.checkpoint.clone());
+    let end = LogEnd::of(found);
+    let begins = found.checkpoint.clone();
     let (first_offset, next_offset) = (partition.log_start_offset(), partition.next_offset());
     Ok(Remains { end, first_offset, next_offset, voter, membership, begins, log_offset, origin })
 }

@@ -21,7 +21,7 @@ use crate::{CoreConfig, Effect, Reply, RequestError};
 /// The token of an image's removal.
 const REMOVAL: u64 = u64::MAX;
 /// Between this and twice as many bytes of applied entries stay in memory, for followers that lag a little.
-const RESIDENT_BYTES: u64 = 2 << 20;
+const RESIDENT_BYTES: u64 = 1 << 20;
 
 pub(crate) struct VolumeReplica {
     pub replica: volume::Replica<Origin>,
@@ -155,7 +155,7 @@ impl Replicas {
 
     /// A replica that cannot write its image keeps this journal from shrinking. The last space is left to topics and keys.
     fn crowds_the_disk(&self) -> bool {
-        let is_troubled = |group: &Group| group.as_volume().is_some_and(|it| it.replica.trouble().is_some());
+        let is_troubled = |group: &Group| group.as_volume().is_some_and(|it| it.replica.image_trouble().is_some());
         self.journal.is_short_of_space() && self.journal.is_long() && self.groups.values().any(is_troubled)
     }
 
@@ -213,7 +213,9 @@ impl Replicas {
             let peers = record.replicas.iter().map(|it| it.node).filter(|node| *node != self.config.me.node).collect();
             volume::Tick { now, last_index: indexes.last_index, peers, scrub_pause: self.config.retention_check }
         });
+        let is_log_full = self.crowds_the_disk();
         self.with_volume(group, |it| {
+            it.replica.is_log_full = is_log_full;
             it.replica.tick_image(now.mono);
             tick.map(|tick| it.replica.tick(tick))
         });

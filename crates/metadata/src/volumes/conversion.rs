@@ -53,7 +53,8 @@ impl Metadata {
     /// The volume, and the local ones that have to be on one node with it because they share users.
     #[must_use]
     pub fn volumes_tied_to<'a>(&'a self, volume: &'a VolumeRecord) -> Vec<&'a VolumeRecord> {
-        let (mut tied, mut unvisited) = (vec![volume], vec![volume.id]);
+        let mut tied = vec![volume];
+        let mut unvisited = vec![volume.id];
         while let Some(id) = unvisited.pop() {
             let mounted = self.volume_claims(id).flat_map(|(_, spec, _)| mounts(spec));
             for other in mounted.filter_map(|mount| self.volumes.get(&mount.name)) {

@@ -161,7 +161,8 @@ impl Files for &Image {
 
     fn punch(&mut self, file: File, bytes: Range<u64>) -> Result {
         const ZEROS: [u8; 4096] = [0; 4096];
-        let (open, flags) = (self.file(file)?, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE);
+        let open = self.file(file)?;
+        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
         match rustix::io::retry_on_intr(|| fallocate(open, flags, bytes.start, bytes.end - bytes.start)) {
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => bytes.clone().step_by(ZEROS.len()).try_for_each(|offset| {
                 let zeros = &ZEROS[..ZEROS.len().min((bytes.end - offset) as usize)];

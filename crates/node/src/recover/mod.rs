@@ -38,8 +38,10 @@ pub struct Recovered {
     pub incarnation: u64,
     /// Which recovery that is, in hexadecimal digits.
     pub recovery: String,
-    /// The journal as it was, which nothing needs any more.
+    /// The journal as it was, which the node does not need any more.
     pub old_journal: PathBuf,
+    /// The files of the volumes and snapshots that were given up although they had a replica here, each with its volume's name.
+    pub unusable_images: Vec<(String, PathBuf)>,
 }
 
 /// Reads what is left in a data directory; changes nothing in it.
@@ -143,14 +145,16 @@ impl Inspection {
             ..self.record
         })?;
         self.data.hand_to_owner(&self.data.record_path())?;
+        let mut unusable_images = Vec::new();
         // Nothing names the images of lost volumes any more, but an operator may save files from them.
         for group in images::sizes(self.data.path()).into_keys().filter(|group| !state.partitions.contains_key(group)) {
             let image = images::directory(self.data.path(), group);
-            if let Err(error) = std::fs::rename(&image, old.join(image.file_name().unwrap_or_default())) {
-                tracing::warn!(path = %image.display(), %error, "the files of a lost volume stay");
-            }
+            let moved = old.join(image.file_name().unwrap_or_default());
+            let path = if std::fs::rename(&image, &moved).is_ok() { moved } else { image };
+            let volume = self.survivor.metadata.partitions.get(&group).and_then(|record| record.volume());
+            unusable_images.extend(volume.map(|name| (name.to_owned(), path)));
         }
-        Ok(Recovered { incarnation: incarnation.0, recovery: recovery.to_string(), old_journal: old })
+        Ok(Recovered { incarnation: incarnation.0, recovery: recovery.to_string(), old_journal: old, unusable_images })
     }
 }
 

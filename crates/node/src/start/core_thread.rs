@@ -74,7 +74,8 @@ impl Wiring {
                 .and_then(|engine| start_core(engine, Vec::new(), self.handle.clone(), stop.clone(), report.clone()))
                 .inspect_err(|_| stop.cancel())?;
         }
-        let (mut queues, stop) = (queues.next().expect("the engine of volumes has queues"), stop.clone());
+        let mut queues = queues.next().expect("the engine of volumes has queues");
+        let stop = stop.clone();
         tokio::spawn(async move {
             let Some(early) = stop.run_until_cancelled(await_first_mail(&mut queues)).await.flatten() else { return };
             self.handle.views.runs_volumes.store(true, Ordering::Relaxed);

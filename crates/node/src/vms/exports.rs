@@ -59,7 +59,8 @@ impl vmm::VolumeServer for Server {
 async fn converse(context: Context, grant: VolumeGrant, number: u64, stream: UnixStream) -> io::Result<()> {
     let mut stream = UnixStream::from_std(stream.into_std()?)?;
     let (client, blocks) = VolumeClient::attach(&context, grant, number).await.map_err(io::Error::other)?;
-    let (mut input, mut output) = (BytesMut::new(), Vec::new());
+    let mut input = BytesMut::new();
+    let mut output = Vec::new();
     let mut handshake =
         Handshake::begin(Export { bytes: blocks * BLOCK_BYTES, is_read_only: !grant.writes }, &mut output);
     loop {

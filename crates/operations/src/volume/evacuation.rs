@@ -22,7 +22,9 @@ pub(crate) async fn begin(call: &Call<Ports>, node: NodeId) -> Result<Vec<String
 }
 
 pub(super) fn plan(metadata: &Metadata, node: NodeId, targets: &[NodeId]) -> (Vec<Command>, Vec<String>) {
-    let (mut moves, mut refusals, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let mut moves = Vec::new();
+    let mut refusals = Vec::new();
+    let mut seen = BTreeSet::new();
     let mut hosts = metadata.vm_hosts(None, |_| true);
     for volume in metadata.volumes_on(node).filter(|it| !it.is_converting() && !it.is_leftover()) {
         if seen.contains(&volume.id) {
@@ -32,6 +34,8 @@ pub(super) fn plan(metadata: &Metadata, node: NodeId, targets: &[NodeId]) -> (Ve
             metadata.volumes_tied_to(volume).into_iter().partition(|it| it.worker() == node);
         seen.extend(here.iter().map(|it| it.id));
         let mut outcome = Err("no node that could take it answers".to_owned());
+        let mut targets = targets.to_vec();
+        targets.sort_by_cached_key(|target| misfits(metadata, &here, *target, &hosts));
         for target in targets.iter().filter(|target| away.iter().all(|it| it.worker() == **target)) {
             outcome = outcome.or_else(|_| try_target(metadata, &here, *target, &mut hosts));
         }
@@ -41,6 +45,19 @@ pub(super) fn plan(metadata: &Metadata, node: NodeId, targets: &[NodeId]) -> (Ve
         }
     }
     (moves, refusals)
+}
+
+/// How many of their VMs, apps and jobs could not start on that node, whether they run now or not.
+fn misfits(metadata: &Metadata, volumes: &[&VolumeRecord], node: NodeId, hosts: &[Host]) -> usize {
+    let demands = volumes.iter().flat_map(|it| metadata.volume_claims(it.id)).map(|(_, spec, _)| Demand {
+        spec,
+        volumes: VolumeDemand { local_on: Some(node), ..VolumeDemand::default() },
+        root_on: None,
+        avoid: None,
+        failed_on: Vec::new(),
+        image_on: Vec::new(),
+    });
+    demands.filter(|demand| matches!(place(demand, hosts), Placement::Nowhere { .. })).count()
 }
 
 /// If they can move there, their VMs are added to `hosts`.

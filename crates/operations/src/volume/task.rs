@@ -75,7 +75,8 @@ impl Task {
         if self.wait(self.call.clock.now().mono.plus(STEP)).await? {
             return Ok(Step { done: true, percent: Some(100), volume: self.view().ok() });
         }
-        let (node, now) = (super::find(&self.metadata, &self.name)?.worker(), self.call.clock.now().mono);
+        let node = super::find(&self.metadata, &self.name)?.worker();
+        let now = self.call.clock.now().mono;
         let percent = self.call.context.hosts.call(node, now.plus(STEP), VolumeProgress(self.id)).await.ok();
         if percent.is_some() {
             *heard = now;

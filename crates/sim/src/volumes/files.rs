@@ -37,7 +37,8 @@ struct CachedFile {
 
 /// The part of `bytes` in a sector: within that sector, and within `bytes`.
 fn overlap(number: u64, bytes: &Range<u64>) -> [Range<usize>; 2] {
-    let (start, end) = (bytes.start.max(number * SECTOR), bytes.end.min((number + 1) * SECTOR));
+    let start = bytes.start.max(number * SECTOR);
+    let end = bytes.end.min((number + 1) * SECTOR);
     [number * SECTOR, bytes.start].map(|base| (start - base) as usize..(end - base) as usize)
 }
 
@@ -146,7 +147,8 @@ impl Files for Access<'_> {
     }
 
     fn write(&mut self, file: File, offset: u64, data: &[u8]) -> Result {
-        let (bytes, is_full) = (offset..offset + data.len() as u64, self.mood.full);
+        let bytes = offset..offset + data.len() as u64;
+        let is_full = self.mood.full;
         let file = self.begin_change()?.file(file)?;
         for number in sectors(&bytes) {
             if is_full && !file.cached.sectors.contains_key(&number) {

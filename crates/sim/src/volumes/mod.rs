@@ -43,7 +43,8 @@ impl Images {
 
 impl World {
     fn image_mood(&self, node: NodeIx) -> DiskMood {
-        let (shared, images) = (self.nodes[node].disk.mood, &self.nodes[node].images);
+        let shared = self.nodes[node].disk.mood;
+        let images = &self.nodes[node].images;
         shared.worse(DiskMood { stuck_until: images.stuck_until, full: self.queue.now < images.full_until, ..shared })
     }
 
@@ -93,7 +94,8 @@ impl World {
         let state = self.checks.commands.last();
         let is_in_use = state.is_some_and(|state| state.volumes.values().any(|it| it.group() == Some(group)));
         let may_rot = is_in_use && self.cfg.rots_images() && node == (self.cfg.seed / 2) as usize % self.nodes.len();
-        let (images, until) = (&mut self.nodes[node].images, self.queue.now + ms(self.random.between(500, 5_000)));
+        let images = &mut self.nodes[node].images;
+        let until = self.queue.now + ms(self.random.between(500, 5_000));
         let fault = match self.random.below(4_000) {
             0 => {
                 images.stuck_until = until;

@@ -33,9 +33,11 @@ fn compare(title: &str, unit: f64, systems: &[System<'_>]) -> Result<()> {
     let mut figures = vec![Vec::new(); systems.len()];
     for _ in 0..ROUNDS {
         for ((_, servers, run), figures) in systems.iter().zip(&mut figures) {
-            let (disk, cpu) = (written_bytes()?, cpu_time(servers.to_vec())?);
+            let disk = written_bytes()?;
+            let cpu = cpu_time(servers.to_vec())?;
             let (bytes, seconds) = run()?;
-            let (cpu, disk) = (cpu_time(servers.to_vec())? - cpu, written_bytes()? - disk);
+            let cpu = cpu_time(servers.to_vec())? - cpu;
+            let disk = written_bytes()? - disk;
             figures.push([bytes / unit / seconds, cpu.as_secs_f64() * 1e6 * unit / bytes, disk as f64 / bytes / 3.0]);
         }
     }
@@ -64,8 +66,8 @@ pub fn measure(folder: &Folder) -> Result<()> {
     memory("after large writes");
 
     shell.run("muster topic create records --partitions 1; head -c 192M /dev/urandom | base64 -w 8191 >many; head -n 5000 many >few")?;
-    let (ceph, qemu) =
-        (ceph::start(shell)?, shell.start("qemu-nbd", "exec qemu-nbd -t -f raw -k $PWD/qemu.sock many")?);
+    let ceph = ceph::start(shell)?;
+    let qemu = shell.start("qemu-nbd", "exec qemu-nbd -t -f raw -k $PWD/qemu.sock many")?;
     let osds: &[u32] = &Vec::from_iter(ceph.iter().map(Process::pid));
     let one_by_one = "-X linger.ms=0 -X batch.num.messages=1 -X max.in.flight=1 -X socket.nagle.disable=true";
     for (title, unit, job, file, flags) in [

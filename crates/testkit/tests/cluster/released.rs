@@ -270,6 +270,34 @@ fn a_project_of_0_3_gets_folders_and_sleep_once_the_upgrade_is_complete() {
     });
 }
 
+#[test]
+#[ignore = "part of make test-long, needs ../shared/released"]
+fn a_volume_of_0_3_is_replicated_once_the_upgrade_is_complete() {
+    Folder::scenario("old-volume", |folder| {
+        let program = RELEASE_0_3.unpack(folder)?;
+        let mut cluster = Cluster::prepare(folder, 3)?;
+        cluster.nodes.iter_mut().for_each(|node| node.program = Some(program.clone()));
+        cluster.form()?;
+        cluster.wait_ready(PATIENCE)?;
+        wait_tolerant(&cluster.nodes[0])?;
+        let shell = testkit::Shell::new(folder, &cluster.nodes[0]);
+        shell.run("muster cluster hold; muster volume create data --size 64M --node node3")?;
+        shell.run("muster run --volume data:/data -- sh -c 'seq 100000 >/data/numbers'")?;
+        for at in 0..3 {
+            replace(&mut cluster, at, None)?;
+            shell.fails("muster volume update data --replicas 3", "version 5")?;
+        }
+        shell.run("muster cluster release")?;
+        wait_version(&cluster, (NEWEST, Value::Null))?;
+        shell.run("muster volume update data --replicas 3; muster volume wait data")?;
+        testkit::volumes::await_whole(&cluster, "data")?;
+        cluster.nodes[2].kill()?;
+        shell.soon_says("muster kv put probe 1 && echo led", "led")?;
+        let sum = shell.run("seq 100000 | md5sum | cut -c1-32")?;
+        shell.says("muster run --node node1 --volume data:/data -- md5sum /data/numbers", sum.trim()).map(drop)
+    });
+}
+
 /// Release 0.1.0 lets clients create topics with the names of Kafka's internal ones. They stay ordinary topics.
 #[test]
 #[ignore = "needs ../shared/released"]

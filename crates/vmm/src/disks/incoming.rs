@@ -57,7 +57,8 @@ impl Vmm {
         bytes: u64,
         data_bytes: u64,
     ) -> io::Result<IncomingVolume> {
-        let (directory, disk) = (self.host.volumes.directory(id), self.host.volumes.file(id, snapshot));
+        let directory = self.host.volumes.directory(id);
+        let disk = self.host.volumes.file(id, snapshot);
         std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
         files::check_space(&directory, data_bytes)?;
         let partial = directory.join("partial");

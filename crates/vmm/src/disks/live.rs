@@ -51,7 +51,8 @@ impl Vmm {
     /// Freezes or thaws the file system on a replicated volume, if a guest here writes to it.
     pub async fn set_frozen(&self, work: &VolumeWork, is_frozen: bool) {
         let Holder::Writer(writer) = Writer::find(self, &work.users, work.source.id).await else { return };
-        let (volume, limit_ms) = (writer.index, FROZEN_MAX.as_millis() as u64);
+        let volume = writer.index;
+        let limit_ms = FROZEN_MAX.as_millis() as u64;
         if let Err(refusal) = writer
             .call_guest(if is_frozen { Request::Freeze { volume, limit_ms } } else { Request::Thaw { volume } })
             .await

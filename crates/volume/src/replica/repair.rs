@@ -51,7 +51,7 @@ impl Repairs {
     /// A read may have failed only once, so blocks that are sound now no longer count as lost.
     pub fn on_scrubbed(&mut self, extent: u64, runs: &[Run]) {
         if self.0.get(&extent).is_some_and(|repair| repair.is_lost) {
-            runs.iter().filter(|run| run.content != Content::Damaged).for_each(|run| self.on_overwritten(&run.blocks));
+            runs.iter().filter(|run| !run.is_damaged()).for_each(|run| self.on_overwritten(&run.blocks));
         }
     }
 
@@ -112,7 +112,7 @@ impl<C> Replica<C> {
         let fits = |repair: &&mut Repair| repair.through == part.pull.through && !self.catch_up.is_active();
         let Some(repair) = self.repairs.0.get_mut(&extent).filter(fits) else { return };
         let mut sound = Vec::new();
-        for run in part.runs.iter().filter(|run| run.content != Content::Damaged) {
+        for run in part.runs.iter().filter(|run| !run.is_damaged()) {
             sound.extend(repair.blocks.extract_if(run.blocks.clone(), |_| true).map(|block| single(run, block)));
         }
         repair.failed.insert(from);

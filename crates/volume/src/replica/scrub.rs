@@ -34,7 +34,8 @@ impl<C> Replica<C> {
         if !is_due || !self.is_settled() || !self.queue.takes_reads() || is_reading() {
             return;
         }
-        let (scrubber, table) = (&mut self.scrubber, &self.state.table);
+        let scrubber = &mut self.scrubber;
+        let table = &self.state.table;
         let extents = table.extents.max(1);
         let pause = (SCRUB_PERIOD.0 / extents).clamp(1, pause_max.0);
         scrubber.due = now.mono.plus(Millis(pause));

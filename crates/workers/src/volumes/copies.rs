@@ -59,9 +59,11 @@ async fn watch_workers(context: &Context) {
     loop {
         context.until(|state| state.volumes.values().any(|volume| task_of(volume).is_some())).await;
         context.sleep(Millis(1_000)).await;
-        let (state, earlier) = (context.metadata(), std::mem::take(&mut silent_s));
+        let state = context.metadata();
+        let earlier = std::mem::take(&mut silent_s);
         for volume in state.volumes.values() {
-            let (name, node) = (volume.name.clone(), volume.worker());
+            let name = volume.name.clone();
+            let node = volume.worker();
             let Some(task) = task_of(volume).filter(|_| !context.is_up(node) || !state.nodes.contains_key(&node))
             else {
                 continue;

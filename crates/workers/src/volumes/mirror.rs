@@ -70,7 +70,8 @@ async fn write_sparsely(target: &VolumeClient, Block { offset, mut data }: Block
     let written: Vec<_> = (0..data.len() / BLOCK).filter(|at| data[at * BLOCK..][..BLOCK] != [0; BLOCK]).collect();
     let mut writes = Vec::new();
     for adjacent in written.chunk_by(|at, next| at + 1 == *next) {
-        let (start, count) = (adjacent[0], adjacent.len());
+        let start = adjacent[0];
+        let count = adjacent.len();
         let first = offset / BLOCK_BYTES + start as u64;
         writes.push(target.write(first..first + count as u64, data.slice(start * BLOCK..(start + count) * BLOCK)));
     }

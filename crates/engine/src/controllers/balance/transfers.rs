@@ -20,12 +20,14 @@ pub(super) struct Transfers {
     under_way: BTreeMap<GroupId, Mono>,
     /// How often handing them over came to nothing.
     failed: BTreeMap<GroupId, u32>,
+    /// So many of those under way only wait for their next attempt, and take no place.
+    resting: usize,
 }
 
 impl Transfers {
     /// Looks what came of them: `leads` says whether this node leads a group still.
     pub(super) fn look(&mut self, now: Mono, leads: impl Fn(GroupId) -> bool) {
-        let Transfers { under_way, failed } = self;
+        let Transfers { under_way, failed, resting } = self;
         failed.retain(|group, _| leads(*group));
         under_way.retain(|group, since| {
             let still = leads(*group);
@@ -38,11 +40,12 @@ impl Transfers {
             }
             still && !over
         });
+        *resting = under_way.values().filter(|since| now.since(**since) >= RETRY_AFTER).count();
     }
 
     /// How many more may be handed over now.
     pub(super) fn room(&self) -> usize {
-        LEADERSHIPS_RETURNING_MAX.saturating_sub(self.under_way.len())
+        LEADERSHIPS_RETURNING_MAX.saturating_sub(self.under_way.len() - self.resting)
     }
 
     pub(super) fn is_under_way(&self, group: GroupId) -> bool {

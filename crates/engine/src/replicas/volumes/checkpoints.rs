@@ -74,7 +74,8 @@ impl Replicas {
         let group = &self.groups[&id];
         let Some(volume) = group.as_volume().filter(|it| it.checkpoints.syncing.is_none()) else { return };
         let is_requested = volume.checkpoints.is_requested || is_in_the_way;
-        let (last, logged_bytes) = (volume.checkpoints.last_sync, volume.replica.logged_bytes());
+        let last = volume.checkpoints.last_sync;
+        let logged_bytes = volume.replica.logged_bytes();
         let unsynced = logged_bytes - last.logged_bytes;
         let is_due = is_requested
             || unsynced >= self.config.segment_bytes / 2

@@ -102,7 +102,8 @@ impl Owner {
     }
 
     async fn start_guest(&mut self, volume: &VolumeRecord) {
-        let (grant, outside) = (self.grant(volume.group().expect("it is replicated"), true), self.client.0.clone());
+        let grant = self.grant(volume.group().expect("it is replicated"), true);
+        let outside = self.client.0.clone();
         let start = self.client.on_some_node(move |node| async move {
             node.port.spawn(
                 Guest::attach(outside, node.services.context.clone(), grant).and_then(Guest::work).map(drop).boxed(),
@@ -118,7 +119,8 @@ impl Owner {
     {
         self.client.with(|outside| outside.awaited.insert(SERVED, format!("group {group} cannot be read")));
         loop {
-            let (grant, outside) = (self.grant(group, writes), self.client.0.clone());
+            let grant = self.grant(group, writes);
+            let outside = self.client.0.clone();
             let visit = self
                 .client
                 .on_some_node(move |node| Guest::attach(outside, node.services.context.clone(), grant).and_then(work));

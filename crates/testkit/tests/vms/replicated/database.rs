@@ -27,7 +27,8 @@ enum Fault {
 fn postgresql_keeps_every_confirmed_commit() -> Result<()> {
     let rounds = std::env::var("MUSTER_ROUNDS").map_or(Ok(ROUNDS), |text| text.parse()).context("MUSTER_ROUNDS")?;
     isolated("postgresql", |folder| {
-        let (mut cluster, cuts) = (Cluster::start(folder, 3)?, Cuts::none()?);
+        let mut cluster = Cluster::start(folder, 3)?;
+        let cuts = Cuts::none()?;
         let shell = Shell::new(folder, &cluster.nodes[0]).with_patience(crate::disks::LIMIT).with(CLIENTS);
         shell.run(&format!("skopeo copy -q oci:{}/layout:postgres oci-archive:postgres.tar
              muster image import postgres postgres.tar; muster volume create data --size 1G --replicas 3
