@@ -1,9 +1,11 @@
 //! The order of the trials on clusters of one size.
 
+use std::collections::BTreeMap;
+
 use crate::client::Client;
 use crate::disk::Disk;
 use crate::load::{Load, delete, make_room};
-use crate::measure::{Cell, measure};
+use crate::measure::{Cell, measure, median};
 use crate::rows::{Kind, MAXIMUM_LOAD, Row};
 use crate::selection::Selection;
 use crate::system::{Broker, System};
@@ -23,9 +25,16 @@ impl Bench<'_> {
         for system in systems {
             notes.extend(warm_up(self, system)?.inspect(|note| eprintln!("{note}")));
         }
+        // The reference's MB/s in each row of `Kind::Flow`, by its partitions.
+        let mut flows = BTreeMap::new();
         for mut row in self.selection.rows.iter().copied() {
-            if let Kind::Latency { rate } = &mut row.kind {
-                *rate = self.top_rate(systems)?.div_ceil(10);
+            let at_full_speed = Row { kind: Kind::Flow, ..row };
+            let records = |mb: f64| (mb * 1e6) as usize / row.record_bytes;
+            match (&mut row.kind, flows.get(&row.partitions)) {
+                (Kind::Latency { rate }, _) => *rate = records(self.top_rate(systems, MAXIMUM_LOAD)? / 10.0),
+                (Kind::FlowLatency { rate }, Some(top)) => *rate = records(top / 2.0),
+                (Kind::FlowLatency { rate }, None) => *rate = records(self.top_rate(systems, at_full_speed)? / 2.0),
+                _ => {}
             }
             // Syncing makes no difference to reading.
             let systems: Vec<_> =
@@ -34,16 +43,19 @@ impl Bench<'_> {
             let together = if row.kind == Kind::Retention { 1 } else { systems.len() };
             let cells = systems.chunks(together).map(|systems| self.take_turns(row, systems, self.selection.rounds));
             let cells = cells.collect::<anyhow::Result<Vec<_>>>()?.concat();
+            if row.kind == Kind::Flow {
+                let reference = systems.iter().position(|it| it.name == self.selection.reference()).unwrap_or(0);
+                flows.insert(row.partitions, median(cells[reference].iter().map(|cell| cell.result)));
+            }
             table::print_row(&row, &systems, &cells, self.selection.reference());
         }
         Ok(notes)
     }
 
-    /// The records per second that the reference reaches.
-    fn top_rate(&self, systems: &[System<'_>]) -> anyhow::Result<usize> {
+    /// The MB per second that the reference reaches.
+    fn top_rate(&self, systems: &[System<'_>], row: Row) -> anyhow::Result<f64> {
         let reference = systems.iter().find(|it| it.name == self.selection.reference()).unwrap_or(&systems[0]);
-        let cells = self.take_turns(MAXIMUM_LOAD, &[reference], 1)?;
-        Ok((cells[0][0].result * 1e6) as usize / MAXIMUM_LOAD.record_bytes)
+        Ok(self.take_turns(row, &[reference], 1)?[0][0].result)
     }
 
     fn warm_up_kafka(&self, loads: &mut [Load<'_>]) -> anyhow::Result<()> {

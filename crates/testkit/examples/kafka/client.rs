@@ -1,9 +1,10 @@
-//! The process that runs `Client.java`.
+//! The clients: one process that runs `Client.java`, and the program `flow` for each trial with franz-go.
 
 use std::cell::RefCell;
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
-use std::process::{Child, ChildStdout, Stdio};
+use std::path::PathBuf;
+use std::process::{Child, ChildStdout, Command, Stdio};
 
 use anyhow::Context;
 use tempfile::NamedTempFile;
@@ -33,6 +34,7 @@ impl Answer {
 /// It ends when its input is closed.
 pub struct Client {
     process: Child,
+    flow: PathBuf,
     answers: RefCell<BufReader<ChildStdout>>,
     _source: NamedTempFile,
 }
@@ -44,7 +46,14 @@ impl Client {
         let mut command = java.command(&source.path().to_string_lossy());
         let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().context("cannot start java")?;
         let answers = BufReader::new(process.stdout.take().context("its output is piped")?).into();
-        Ok(Client { process, answers, _source: source })
+        Ok(Client { process, flow: java.jars.with_file_name("flow"), answers, _source: source })
+    }
+
+    pub fn flow(&self, flags: &str) -> anyhow::Result<Answer> {
+        let output = Command::new(&self.flow).args(flags.split(' ')).stderr(Stdio::inherit()).output();
+        let output =
+            output.with_context(|| format!("cannot start {}, which `make bench-kafka` builds", self.flow.display()))?;
+        Answer::parse(&String::from_utf8_lossy(&output.stdout)).with_context(|| format!("`flow {flags}` failed"))
     }
 
     /// Has it carry out one line, and returns its answer.

@@ -13,9 +13,9 @@ const SECTOR_BYTES: u64 = 512;
 const WRITTEN_FIELD: usize = 6;
 const DISCARDED_FIELD: usize = 13;
 const QUIET_PERIOD: Duration = Duration::from_millis(400);
-/// Idle brokers write a little too.
-const QUIET_BYTES_MAX: u64 = 512 << 10;
-const SETTLE_LIMIT: Duration = Duration::from_secs(10);
+/// Idle brokers write a little too, such as the duplicates of checkpoints.
+const QUIET_BYTES_MAX: u64 = 1_536 << 10;
+const SETTLE_LIMIT: Duration = Duration::from_secs(30);
 
 pub struct Disk {
     folder: File,
@@ -39,15 +39,27 @@ impl Disk {
 
     /// Writes out the page cache, and waits until background writes and discards have ended.
     pub fn settle(&self) {
+        self.settle_for(QUIET_PERIOD);
+    }
+
+    /// The same after a load on so many partitions that muster puts off archiving until that load has paused for 2 s.
+    pub fn settle_deferred(&self) {
+        self.settle_for(Duration::from_secs(2) + QUIET_PERIOD);
+    }
+
+    fn settle_for(&self, period: Duration) {
         let traffic = || anyhow::Ok(self.counter(WRITTEN_FIELD)? + self.counter(DISCARDED_FIELD)?);
         let settled = wait_until(SETTLE_LIMIT, "the disk is quiet", || {
             syncfs(&self.folder)?;
             let before = traffic()?;
             let quiet = || {
-                ensure!(traffic()? - before <= QUIET_BYTES_MAX, "something writes to it");
+                ensure!(
+                    traffic()? - before <= QUIET_BYTES_MAX * period.div_duration_f64(QUIET_PERIOD) as u64,
+                    "something writes to it"
+                );
                 Ok(())
             };
-            holds_for(QUIET_PERIOD, quiet)?;
+            holds_for(period, quiet)?;
             syncfs(&self.folder)?;
             quiet()
         });

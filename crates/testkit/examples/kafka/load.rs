@@ -66,10 +66,20 @@ impl<'a> Load<'a> {
             Kind::Retention => return self.write_for(seconds.next_multiple_of(RETENTION_CHECK_SECONDS)),
             Kind::Single => self.produce("single", seconds, &[], AT_ONCE),
             Kind::Latency { rate } => self.produce("latency", seconds, &[rate], AT_ONCE),
+            Kind::Flow => self.flow(seconds, 0),
+            Kind::FlowLatency { rate } => self.flow(seconds, rate),
             Kind::ReadNew | Kind::ReadCold => self.ask("read", &[READ_BYTES / record_bytes], &[]),
         }?;
         self.stored_bytes += answer.batch_bytes * nodes;
         Ok(answer)
+    }
+
+    fn flow(&self, seconds: usize, rate: usize) -> anyhow::Result<Answer> {
+        let Row { partitions, record_bytes, .. } = self.row;
+        let has_groups = self.system.broker != Broker::Yardstick;
+        self.bench.client.flow(&format!(
+"-broker={} -topic={} -partitions={partitions} -bytes={record_bytes} -seconds={seconds} -rate={rate} -group={has_groups}",
+self.system.address, self.topic))
     }
 
     fn topic_settings(&self) -> Vec<&'static str> {

@@ -1,4 +1,4 @@
-//! `make bench-kafka`: muster beside Apache Kafka and the [`yardstick`] on this machine, in one run, with Kafka's Java client and
+//! `make bench-kafka`: muster beside Apache Kafka and the [`yardstick`] on this machine, in one run, with Kafka's Java client or franz-go, and
 //! acks=all. Kafka is measured as it is by default, where an acknowledged record may be in memory only. The program prints a
 //! table for `docs/performance.md`, and keeps the brokers' data in `TMPDIR`.
 //!
@@ -30,6 +30,9 @@ use rows::RETENTION_CHECK_SECONDS;
 use selection::Selection;
 use system::{Broker, System};
 use yardstick::Yardstick;
+
+/// No trial should have to wait for its consumer group.
+const REBALANCE_DELAY: &str = "group.initial.rebalance.delay.ms";
 
 fn main() -> anyhow::Result<()> {
     let mut arguments = std::env::args().skip(1);
@@ -83,6 +86,7 @@ fn start_musters<'a>(
         anyhow::Ok(cluster)
     };
     let mut clusters = vec![("muster", Cluster::start(folder, nodes)?)];
+    clusters[0].1.nodes[0].cli_json(&["cluster", "configure", "--config", &format!("{REBALANCE_DELAY}=0")])?;
     if selection.baseline.is_some() {
         clusters.push(("baseline", start(clusters.len(), &|node| node.program.clone_from(&selection.baseline))?));
     }
@@ -97,6 +101,8 @@ fn start_kafka(java: &Java, folder: &Folder, nodes: usize) -> anyhow::Result<Kaf
         ("log.retention.check.interval.ms", (RETENTION_CHECK_SECONDS * 1_000).to_string()),
         // Kafka must remove files before the disk counts as quiet, or it would remove them during the next trial.
         ("log.segment.delete.delay.ms", "100".to_owned()),
+        (REBALANCE_DELAY, "0".to_owned()),
+        ("offsets.topic.replication.factor", nodes.to_string()),
         ("log.initial.task.delay.ms", "100".to_owned()),
     ];
     Kafka::start_with(java, folder, nodes, &settings)

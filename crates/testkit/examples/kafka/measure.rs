@@ -3,7 +3,11 @@
 use crate::client::Answer;
 use crate::disk::evict;
 use crate::load::Load;
-use crate::rows::Kind;
+use crate::rows::{Kind, MANY_PARTITIONS};
+use crate::system::Broker;
+
+/// Such a trial is longer, so that it fills muster's log.
+const FLOW_FACTOR: usize = 3;
 
 /// One measurement.
 #[derive(Clone, Copy, Debug)]
@@ -30,8 +34,11 @@ pub fn measure(load: &mut Load<'_>) -> anyhow::Result<Cell> {
     system.reset_peak_memory()?;
     let (written_before, engines_before) = (bench.disk.written_bytes()?, system.engine_seconds()?);
     let (cpu_before, compiled_before) = (system.cpu_seconds()?, system.compiler_seconds()?);
-    let Answer { result, records, batch_bytes } = load.run(bench.selection.seconds)?;
-    if !row.reads() {
+    let Answer { result, records, batch_bytes } =
+        load.run(bench.selection.seconds * if row.kind == Kind::Flow { FLOW_FACTOR } else { 1 })?;
+    if system.broker == Broker::Muster && row.partitions > MANY_PARTITIONS.partitions {
+        bench.disk.settle_deferred();
+    } else if !row.reads() {
         bench.disk.settle();
     }
     let (cpu, written) = (system.cpu_seconds()? - cpu_before, bench.disk.written_bytes()? - written_before);

@@ -7,7 +7,8 @@ use anyhow::{Context, bail, ensure};
 use crate::rows::{Kind, ROWS, Row};
 
 const OTHER_WORDS: &str = "short, no-kafka, synced, rounds=N, seconds=N, warm-up=SECONDS, partitions=N or versus=FLAG";
-const NOT_IN_SHORT: [&str; 5] = ["100b", "16k", "64p", "retention", "read-new"];
+const NOT_IN_SHORT: [&str; 9] =
+    ["100b", "16k", "64p", "64p-flow", "64p-latency", "1000p-flow", "1000p-latency", "retention", "read-new"];
 
 #[derive(Default)]
 pub struct Selection {

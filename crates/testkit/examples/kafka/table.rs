@@ -63,8 +63,8 @@ fn summary(cells: &[Cell]) -> Cell {
 fn result(kind: Kind, value: f64) -> String {
     match kind {
         Kind::Single => format!("{value:.0} records/s"),
-        Kind::Latency { rate } => format!("p99 {value:.1} ms at {rate} records/s"),
-        Kind::Write(_) | Kind::Retention | Kind::ReadNew | Kind::ReadCold => format!("{value:.0} MB/s"),
+        Kind::Latency { rate } | Kind::FlowLatency { rate } => format!("p99 {value:.1} ms at {rate} records/s"),
+        Kind::Write(_) | Kind::Flow | Kind::Retention | Kind::ReadNew | Kind::ReadCold => format!("{value:.0} MB/s"),
     }
 }
 

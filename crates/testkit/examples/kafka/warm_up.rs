@@ -5,7 +5,7 @@ use std::time::Instant;
 use crate::bench::Bench;
 use crate::load::{Load, delete, make_room};
 use crate::measure::median;
-use crate::rows::{BATCHED, Kind, LATENCY, MANY_PARTITIONS, MAXIMUM_LOAD, Row};
+use crate::rows::{BATCHED, FLOW, Kind, LATENCY, MANY_PARTITIONS, MAXIMUM_LOAD, Row};
 use crate::system::{Broker, System};
 
 const CLIENT_PASS_SECONDS: usize = 2;
@@ -53,6 +53,7 @@ pub fn warm_up_row(load: &mut Load<'_>) -> anyhow::Result<()> {
 fn code_paths(rows: &[Row]) -> Vec<Row> {
     let paths = rows.iter().flat_map(|row| match row.kind {
         Kind::Latency { .. } | Kind::ReadNew | Kind::ReadCold => vec![MAXIMUM_LOAD, LATENCY],
+        Kind::Flow | Kind::FlowLatency { .. } => vec![FLOW],
         _ if row.partitions > 1 && row.record_bytes == MANY_PARTITIONS.record_bytes => vec![MANY_PARTITIONS],
         kind if kind == Kind::Retention || kind == BATCHED.kind => vec![BATCHED],
         _ => vec![*row],

@@ -79,14 +79,17 @@ fn describe(broker: &Broker, name: TopicName) -> MetadataResponseTopic {
 
 fn list_offsets(broker: &Broker, request: &ListOffsetsRequest) -> anyhow::Result<ListOffsetsResponse> {
     let named = request.topics.first().context("the request names no topic")?;
-    let wanted = named.partitions.first().context("the request names no partition")?;
     let topic = broker.topic(&named.name)?;
-    let partition = topic.partition(wanted.partition_index)?.lock();
-    let offset =
-        if wanted.timestamp == EARLIEST_TIMESTAMP { partition.start_offset() } else { partition.high_watermark() };
-    let found =
-        ListOffsetsPartitionResponse::default().with_partition_index(wanted.partition_index).with_offset(offset);
-    let found = ListOffsetsTopicResponse::default().with_name(named.name.clone()).with_partitions(vec![found]);
+    let mut found = ListOffsetsTopicResponse::default().with_name(named.name.clone());
+    for wanted in &named.partitions {
+        let mut partition = topic.partition(wanted.partition_index)?.lock();
+        partition.is_followed = topic.partitions.len() > 1;
+        let offset =
+            if wanted.timestamp == EARLIEST_TIMESTAMP { partition.start_offset() } else { partition.high_watermark() };
+        found.partitions.push(
+            ListOffsetsPartitionResponse::default().with_partition_index(wanted.partition_index).with_offset(offset),
+        );
+    }
     Ok(ListOffsetsResponse::default().with_topics(vec![found]))
 }
 

@@ -45,6 +45,9 @@ impl Fetcher {
         let wanted = named.partitions.first().context("a fetch names no partition")?;
         let (offset, bytes_max) = (wanted.fetch_offset, wanted.partition_max_bytes as usize);
         let topic = broker.topic(&named.topic)?;
+        if topic.partitions.len() > 1 {
+            return super::follow::fetch(&topic, request, &fetch, socket);
+        }
         let mut partition = topic.partition(wanted.partition)?.lock();
         partition.consumed = true;
         let wait = Duration::from_millis(fetch.max_wait_ms.try_into()?);

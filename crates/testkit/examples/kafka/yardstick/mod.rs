@@ -1,6 +1,6 @@
 //! The yardstick: a broker that does only what every broker that syncs must do. It checks one checksum, assigns offsets, and
-//! writes all requests that have arrived in one durable write before it answers. It serves only `Client.java`, and has no
-//! elections, recovery, deduplication or TLS.
+//! writes all requests that have arrived in one durable write before it answers. It serves only the benchmark's clients, and has no
+//! consumer groups, elections, recovery, deduplication or TLS.
 //!
 //! Each node is this program, started again with [`WORD`]. The first node leads every partition.
 
@@ -8,6 +8,7 @@ mod admin;
 mod batch;
 mod connection;
 mod fetch;
+mod follow;
 mod followers;
 mod frames;
 mod produce;

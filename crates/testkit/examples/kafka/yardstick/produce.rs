@@ -88,6 +88,8 @@ impl Writer {
             topic.partitions[partition].lock().commit(place, &blocks[within], topic.retention_bytes);
             topic.grown[partition].notify_all();
         }
+        *topic.rounds.lock() += 1;
+        topic.round_ended.notify_all();
         Ok(())
     }
 }

@@ -20,6 +20,9 @@ pub struct Topic {
     pub partitions: Vec<Mutex<Partition>>,
     /// The consumers of each partition wait here.
     pub grown: Vec<Condvar>,
+    /// The consumers of several partitions wait for this count to change.
+    pub rounds: Mutex<u64>,
+    pub round_ended: Condvar,
     /// The file has room for one partition of this size.
     pub retention_bytes: u64,
 }
@@ -30,6 +33,8 @@ impl Topic {
             space: Space::fresh(path, retention_bytes.saturating_add(SEGMENT_BYTES))?.into(),
             partitions: (0..partitions).map(|_| Mutex::default()).collect(),
             grown: (0..partitions).map(|_| Condvar::new()).collect(),
+            rounds: Mutex::default(),
+            round_ended: Condvar::new(),
             retention_bytes,
         })
     }
@@ -52,6 +57,8 @@ pub struct Place {
 pub struct Partition {
     pub next_offset: i64,
     pub consumed: bool,
+    /// A consumer reads along, and releases the batches in memory.
+    pub is_followed: bool,
     /// A batch appears here when a majority has synced it.
     places: VecDeque<Place>,
     stored_bytes: u64,
@@ -77,15 +84,22 @@ impl Partition {
         {
             self.stored_bytes -= oldest.bytes as u64;
         }
-        if self.consumed {
+        if self.consumed || self.is_followed {
             self.newest_bytes += batch.len();
             self.newest.push_back(Bytes::copy_from_slice(batch));
         }
         while self.newest_bytes > NEWEST_BYTES_MAX
+            && !self.is_followed
             && let Some(oldest) = self.newest.pop_front()
         {
             self.newest_bytes -= oldest.len();
         }
+    }
+
+    pub fn release_below(&mut self, offset: i64) {
+        let unread = self.places.len() - self.select(offset, 0).start;
+        let released = self.newest.drain(..self.newest.len().saturating_sub(unread));
+        self.newest_bytes -= released.map(|batch| batch.len()).sum::<usize>();
     }
 
     /// Returns the batches of one fetch, unless they have to be read from the disk.
