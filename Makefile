@@ -299,6 +299,15 @@ bench-apps: setup
 	$(BUILD_DIST)
 	MUSTER_BIN=$(DIST) $(CARGO) run -p testkit --example apps
 
+## make bench-paths   the entrance beside nginx and HAProxy, and a guest's network beside passt; needs root; PARTS="entrance guestnet"
+.PHONY: bench-paths
+bench-paths:
+	@scripts/setup --passt
+	for program in nginx haproxy wrk iperf3 jq; do command -v $$program >/dev/null || \
+		apt-get install -y -q --no-install-recommends $$program || exit; done
+	$(CARGO) build --profile $(BUILD_PROFILE) -p entrance -p guestnet --examples
+	PATH=$(TARGET_DIR)/passt/bin:$$PATH scripts/bench-paths $(dir $(BUILT))examples $(PARTS)
+
 ## make bench-volumes   replicated volumes beside Ceph, qemu-nbd and a partition; or parts: PARTS="rates faults"
 .PHONY: bench-volumes
 bench-volumes: setup
@@ -327,6 +336,7 @@ bench-consensus: setup
 KAFKA_JARS := $(STOCK_CLIENTS)/java
 .PHONY: bench-kafka
 bench-kafka: stock-clients
+	go build -C crates/testkit/clients/go -buildvcs=false -o $(STOCK_CLIENTS)/flow ./flow
 	$(BUILD_DIST)
 	MUSTER_BIN=$(DIST) $(CARGO) run --release -p testkit --example kafka -- $(KAFKA_JARS) $(KAFKA)
 

@@ -15,6 +15,7 @@ use crate::body::RequestBody;
 use crate::limits::{ENTRANCE_IDLE_MAX, duration};
 use crate::upstream::{Cluster, Silence};
 
+/// Further idle connections are kept only for [`SURELY_OPEN_FOR`], because other nodes may need their places at the replica.
 const IDLE_MAX: usize = 64;
 /// Servers close idle connections after two seconds or more. A request that cannot be repeated must not race with that.
 const SURELY_OPEN_FOR: Duration = Duration::from_secs(1);
@@ -103,11 +104,11 @@ impl Drop for Lease {
         if let Some(link) =
             self.link.take().filter(|link| !link.sender.is_closed() && !self.backend.endpoint.is_retired)
         {
-            link.silence.allow(Some(duration(ENTRANCE_IDLE_MAX)));
             let mut idle = self.backend.idle.lock();
-            if idle.len() >= IDLE_MAX {
-                idle.pop_front();
+            if idle.len() == idle.capacity() || idle.back().is_some_and(|link| link.sender.is_closed()) {
+                idle.retain(|link| !link.sender.is_closed());
             }
+            link.silence.allow(Some(if idle.len() < IDLE_MAX { duration(ENTRANCE_IDLE_MAX) } else { SURELY_OPEN_FOR }));
             idle.push_back(Link { is_reused: true, ..link });
         }
     }

@@ -326,3 +326,22 @@ fn redirects_and_maintenance_pages_need_no_replica() {
         }
     });
 }
+
+#[test]
+fn the_connections_of_a_burst_are_reused_and_the_surplus_is_closed_soon() {
+    run(async |mut bench| {
+        let mut pairs = Vec::new();
+        for _ in 0..70 {
+            pairs.push((bench.send(GET).await, bench.accept().await.0));
+        }
+        for (client, replica) in &mut pairs {
+            replica.write_all(OK).await.unwrap();
+            read_until(client, "ok").await;
+        }
+        assert_eq!(read_until(&mut pairs[69].1, HEAD_END).await, "");
+        for (client, _) in &mut pairs {
+            client.write_all(GET.as_bytes()).await.unwrap();
+        }
+        assert!(read_until(&mut pairs[0].1, HEAD_END).await.starts_with("GET"));
+    });
+}

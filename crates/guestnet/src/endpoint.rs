@@ -11,8 +11,20 @@ use smoltcp::socket::tcp::{Socket, SocketBuffer, State};
 use smoltcp::time::Instant;
 use smoltcp::wire::{EthernetProtocol, HardwareAddress, IpCidr, IpProtocol};
 
-use crate::ethernet::framed;
+use crate::ethernet::append_frame;
 use crate::packet::{MTU, ip_packet};
+
+/// The bytes that a connection buffers in each direction.
+pub(crate) struct Buffers {
+    pub received: usize,
+    pub sent: usize,
+}
+
+impl From<usize> for Buffers {
+    fn from(bytes: usize) -> Buffers {
+        Buffers { received: bytes, sent: bytes }
+    }
+}
 
 pub(crate) struct Endpoint {
     local: SocketAddrV4,
@@ -33,16 +45,17 @@ impl Endpoint {
         local: SocketAddrV4,
         peer: SocketAddrV4,
         syn: Option<&[u8]>,
-        buffer_bytes: usize,
+        buffers: impl Into<Buffers>,
         seed: u64,
     ) -> Option<Endpoint> {
-        let mut wire = Wire { received: None, frames: Vec::new(), bytes_max: buffer_bytes + buffer_bytes / 8 };
+        let Buffers { received, sent } = buffers.into();
+        let mut wire = Wire { received: None, frames: Vec::new(), bytes_max: sent + sent / 8 };
         let mut config = Config::new(HardwareAddress::Ip);
         config.random_seed = seed;
         let mut interface = Interface::new(config, &mut wire, instant(now));
         interface.update_ip_addrs(|addresses| addresses.extend([IpCidr::new((*local.ip()).into(), 0)]));
-        let buffer = || SocketBuffer::new(vec![0; buffer_bytes]);
-        let mut socket = Socket::new(buffer(), buffer());
+        let buffer = |bytes| SocketBuffer::new(vec![0; bytes]);
+        let mut socket = Socket::new(buffer(received), buffer(sent));
         match syn {
             Some(_) => socket.listen(local).ok()?,
             None => socket.connect(interface.context(), peer, local).ok()?,
@@ -121,9 +134,6 @@ impl RxToken for Incoming {
 
 impl TxToken for Outgoing<'_> {
     fn consume<R, F: FnOnce(&mut [u8]) -> R>(self, length: usize, write: F) -> R {
-        let mut packet = vec![0; length];
-        let result = write(&mut packet);
-        self.0.extend_from_slice(&framed(EthernetProtocol::Ipv4, &packet));
-        result
+        write(append_frame(self.0, EthernetProtocol::Ipv4, length))
     }
 }

@@ -112,8 +112,21 @@ fn answer_arp(request: &[u8]) -> Option<Vec<u8>> {
 
 /// A frame for the guest, with its length.
 pub(crate) fn framed(protocol: EthernetProtocol, payload: &[u8]) -> Vec<u8> {
-    let length = ((ETHERNET_HEADER_LEN + payload.len()) as u32).to_be_bytes();
-    [&length[..], &GUEST_HARDWARE, &GATEWAY_HARDWARE, &u16::from(protocol).to_be_bytes(), payload].concat()
+    let mut frame = Vec::new();
+    append_frame(&mut frame, protocol, payload.len()).copy_from_slice(payload);
+    frame
+}
+
+/// Appends such a frame, and returns the place of its payload.
+pub(crate) fn append_frame(frames: &mut Vec<u8>, protocol: EthernetProtocol, payload_bytes: usize) -> &mut [u8] {
+    let length = ((ETHERNET_HEADER_LEN + payload_bytes) as u32).to_be_bytes();
+    frames.reserve(length.len() + ETHERNET_HEADER_LEN + payload_bytes);
+    for field in [&length[..], &GUEST_HARDWARE, &GATEWAY_HARDWARE, &u16::from(protocol).to_be_bytes()] {
+        frames.extend_from_slice(field);
+    }
+    let start = frames.len();
+    frames.resize(start + payload_bytes, 0);
+    &mut frames[start..]
 }
 
 /// The frames of one datagram, in fragments if need be.
@@ -127,7 +140,7 @@ pub(crate) fn frames(from: Ipv4Addr, to: Ipv4Addr, protocol: IpProtocol, payload
         ip.set_more_frags(start + part.len() < payload.len());
         ip.set_frag_offset(start as u16);
         ip.fill_checksum();
-        frames.extend_from_slice(&framed(EthernetProtocol::Ipv4, &ip.into_inner()));
+        append_frame(&mut frames, EthernetProtocol::Ipv4, ip.total_len().into()).copy_from_slice(&ip.into_inner());
     }
     frames
 }

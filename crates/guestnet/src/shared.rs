@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::direct::DirectConnections;
 use crate::ethernet;
-use crate::limits::LARGE_CONNECTIONS_MAX;
+use crate::limits::{LARGE_CONNECTIONS_MAX, WIDE_CONNECTIONS_MAX};
 use crate::packet::{GUEST, Packet};
 use crate::policy::Policy;
 use crate::tunnels::Tunnels;
@@ -26,6 +26,7 @@ pub(crate) struct Shared {
     pub direct: DirectConnections,
     pub name_servers: Option<Vec<SocketAddr>>,
     pub large_buffers: Semaphore,
+    pub wide_buffers: Semaphore,
     pub policy_changed: Notify,
     pub policy: Mutex<Policy>,
     next_ident: AtomicU16,
@@ -47,6 +48,7 @@ impl Shared {
             tunnels,
             direct: DirectConnections::default(),
             large_buffers: Semaphore::new(LARGE_CONNECTIONS_MAX),
+            wide_buffers: Semaphore::new(WIDE_CONNECTIONS_MAX),
             policy_changed: Notify::new(),
             policy: Mutex::new(policy),
             next_ident: AtomicU16::new(0),

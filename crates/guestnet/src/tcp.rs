@@ -17,8 +17,8 @@ use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 
-use crate::endpoint::Endpoint;
-use crate::limits::{CONNECT_WITHIN, KEEPALIVE_AFTER, LARGE_BUFFER_BYTES, SMALL_BUFFER_BYTES};
+use crate::endpoint::{Buffers, Endpoint};
+use crate::limits::{CONNECT_WITHIN, KEEPALIVE_AFTER, LARGE_BUFFER_BYTES, SMALL_BUFFER_BYTES, WIDE_BUFFER_BYTES};
 use crate::packet::{Flow, GUEST, Packet};
 use crate::queue::Receiver;
 use crate::shared::{Shared, check_source, random};
@@ -117,9 +117,11 @@ pub(crate) async fn join_socket(
 
 async fn join(shared: &Shared, flow: Flow, syn: Option<&[u8]>, segments: Receiver, stream: impl HostStream) -> End {
     let large = shared.large_buffers.try_acquire();
-    let buffer_bytes = if large.is_ok() { LARGE_BUFFER_BYTES } else { SMALL_BUFFER_BYTES };
+    let wide = shared.wide_buffers.try_acquire();
+    let received = if large.is_ok() { LARGE_BUFFER_BYTES } else { SMALL_BUFFER_BYTES };
+    let buffers = Buffers { received, sent: if wide.is_ok() { WIDE_BUFFER_BYTES } else { received } };
     let guest = SocketAddrV4::new(GUEST, flow.guest_port);
-    match Endpoint::open(shared.now(), flow.remote, guest, syn, buffer_bytes, random()) {
+    match Endpoint::open(shared.now(), flow.remote, guest, syn, buffers, random()) {
         Some(endpoint) => relay(shared, endpoint, segments, stream).await,
         None => End::Reset,
     }
@@ -222,7 +224,8 @@ impl<S: HostStream> HostSide<S> {
 
     /// From the stream to the guest. Returns whether anything happened.
     fn read(&mut self, context: &mut Context<'_>, socket: &mut Socket<'_>) -> bool {
-        if self.read_all || !socket.can_send() {
+        // Filling the room of each acknowledgement at once would take many small reads and writes.
+        if self.read_all || !socket.can_send() || socket.send_queue() > socket.send_capacity() / 2 {
             return false;
         }
         let progress = socket.send(|room| {
