@@ -193,7 +193,7 @@ impl Output {
 
     async fn write(mut self, to: &mut WriteHalf<'_>) -> std::io::Result<()> {
         self.lease.force(self.bytes.len());
-        let mut rest = self.bytes.write_ready(to)?;
+        let mut rest = self.bytes.write_ready(to).await?;
         let mut transfer = Transfer::new(&self.lease);
         while rest.has_remaining() {
             if transfer.step(to.write_buf(&mut rest)).await? == 0 {

@@ -1,13 +1,16 @@
 //! Encoded responses, with their large batches left where they are.
 
 use std::io::{self, IoSlice};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use futures::FutureExt;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
+use tokio::time::{Instant, timeout_at};
 
 /// Copying less than this is cheaper than giving the kernel one more slice.
-const SHARED_BYTES_MIN: usize = 4 << 10;
+const SHARED_BYTES_MIN: usize = 1 << 10;
+/// A client that reads at full speed takes the largest response in about this time.
+const SHARED_FOR: Duration = Duration::from_millis(200);
 
 #[derive(Default)]
 pub(crate) struct Parts {
@@ -51,16 +54,17 @@ impl Parts {
         slices
     }
 
-    /// Returns what is left to write. Batches go out uncopied as far as `to` takes them without waiting. The rest is copied,
+    /// Returns what is left to write. Batches go out uncopied as far as `to` takes them promptly. The rest is copied,
     /// because a batch may keep a much larger buffer alive, which a slow client would hold without being charged for it.
-    pub(crate) fn write_ready(self, to: &mut (impl AsyncWrite + Unpin)) -> io::Result<BytesMut> {
+    pub(crate) async fn write_ready(self, to: &mut (impl AsyncWrite + Unpin)) -> io::Result<BytesMut> {
         if self.shared.is_empty() {
             return Ok(self.own);
         }
         let mut slices = self.slices();
         let mut left = slices.as_mut_slice();
+        let deadline = Instant::now() + SHARED_FOR;
         while !left.is_empty()
-            && let Some(written @ 1..) = to.write_vectored(left).now_or_never().transpose()?
+            && let Some(written @ 1..) = timeout_at(deadline, to.write_vectored(left)).await.ok().transpose()?
         {
             IoSlice::advance_slices(&mut left, written);
         }
@@ -91,13 +95,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_not_taken_at_once_is_left_in_order_and_holds_no_batch() {
+    async fn what_is_not_taken_promptly_is_left_in_order_and_holds_no_batch() {
         let large = large();
-        for room in [1, 4, 5, 4_200, 8_397, 12_000, 1 << 20] {
+        for room in [1, 4, 5, 1_128, 2_253, 3_000, 1 << 20] {
             let (parts, bytes) = sample(&large);
             assert_eq!((parts.len(), parts.own.len()), (bytes.len(), 9), "only the small batch is copied");
             let (mut to, mut from) = tokio::io::duplex(room);
-            let rest = parts.write_ready(&mut to).unwrap();
+            let rest = parts.write_ready(&mut to).await.unwrap();
             assert!(large.is_unique());
             drop(to);
             let mut written = Vec::new();

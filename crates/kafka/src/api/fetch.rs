@@ -234,6 +234,26 @@ impl RequestedPartition {
         }
     }
 
+    /// `offsets` are those that the partition had when the read was planned.
+    fn fetched(&self, result: Result<Vec<Bytes>, ResponseError>, offsets: std::ops::Range<i64>) -> FetchedPartition {
+        let reader = self.source.as_ref().ok().map(|(_, reader)| reader.read());
+        let (result, aborted) = match (result, &reader) {
+            (Ok(batches), Some(reader)) if self.isolation == Isolation::ReadCommitted => {
+                let (batches, aborted) = reader.decided(self.partition.fetch_offset, batches);
+                (Ok(batches), aborted)
+            }
+            (result, _) => (result, Vec::new()),
+        };
+        let last_stable_offset = reader.map_or(-1, |reader| reader.last_stable_offset());
+        FetchedPartition {
+            result,
+            aborted,
+            last_stable_offset,
+            high_watermark: offsets.end,
+            log_start_offset: offsets.start,
+        }
+    }
+
     /// Bytes at hand, up to `enough`; `None` if the partition has something to say other than records.
     fn available(&self, enough: usize) -> Option<usize> {
         let (_, reader) = self.source.as_ref().ok()?;
@@ -253,21 +273,20 @@ async fn wait(asked: &[RequestedPartition], request: &FetchRequest) {
     let wait = u64::try_from(request.max_wait_ms).unwrap_or(0).min(FETCH_WAIT_MAX.0);
     let enough = usize::try_from(request.min_bytes).unwrap_or(0).min(bytes_max(request));
     let deadline = Instant::now() + Duration::from_millis(wait);
-    let readers = asked.iter().filter_map(|asked| asked.source.as_ref().ok());
-    let mut changes: Vec<_> = readers.map(|(_, reader)| reader.subscribe()).collect();
-    if wait == 0 || changes.is_empty() {
+    let is_ready = || {
+        let add = |sum: usize, one: &RequestedPartition| {
+            Some(sum.saturating_add(one.available(enough)?)).filter(|sum| *sum < enough)
+        };
+        asked.iter().try_fold(0, add).is_none()
+    };
+    if wait == 0 || asked.is_empty() || is_ready() {
         return;
     }
+    let readers = asked.iter().filter_map(|asked| asked.source.as_ref().ok());
+    let mut changes: Vec<_> = readers.map(|(_, reader)| reader.subscribe()).collect();
     loop {
         changes.iter_mut().for_each(|change| drop(change.borrow_and_update()));
-        let mut available = 0usize;
-        for one in asked {
-            match one.available(enough) {
-                Some(bytes) => available = available.saturating_add(bytes),
-                None => return,
-            }
-        }
-        if available >= enough {
+        if is_ready() {
             return;
         }
         let mut any: FuturesUnordered<_> = changes.iter_mut().map(|change| change.changed()).collect();
@@ -288,7 +307,8 @@ async fn read(
 ) -> Vec<FetchedPartition> {
     let (mut min_one, mut budget) = (budget.is_some(), budget.unwrap_or(0));
     let mut left = budget;
-    let mut reads = Vec::with_capacity(asked.len());
+    let mut planned = Vec::with_capacity(asked.len());
+    let mut reads = Vec::new();
     for one in asked {
         let (plan, high_watermark, log_start_offset) = match &one.source {
             Err((_, error)) => (Err(*error), -1, -1),
@@ -305,26 +325,31 @@ async fn read(
         };
         min_one &= bytes == 0;
         budget = budget.saturating_sub(bytes);
-        reads.push(async move {
-            let result = match (plan, &one.source) {
-                (Ok(plan), Ok((group, reader))) => read_on(call, connection, one, *group, reader, plan).await,
-                (Err(error), _) => Err(error),
-                (Ok(_), Err((_, error))) => Err(*error),
-            };
-            let (result, aborted) = match (result, &one.source) {
-                (Ok(batches), Ok((_, reader))) if one.isolation == Isolation::ReadCommitted => {
-                    let (batches, aborted) = reader.read().decided(one.partition.fetch_offset, batches);
-                    (Ok(batches), aborted)
-                }
-                (result, _) => (result, Vec::new()),
-            };
-            let last_stable_offset = one.source.as_ref().map_or(-1, |(_, reader)| reader.read().last_stable_offset());
-            FetchedPartition { result, aborted, last_stable_offset, high_watermark, log_start_offset }
-        });
+        // Most partitions need no disk, and a future for each would cost more than all the rest.
+        let at_hand = match (plan, &one.source) {
+            (Ok(FetchPlan::Tail(batches)), _) => Some(Ok(batches)),
+            (Ok(FetchPlan::Wait), _) => Some(Ok(Vec::new())),
+            (Ok(plan), Ok((group, reader))) => {
+                reads.push(async move {
+                    one.fetched(
+                        read_on(call, connection, one, *group, reader, plan).await,
+                        log_start_offset..high_watermark,
+                    )
+                });
+                None
+            }
+            (Err(error), _) | (Ok(_), &Err((_, error))) => Some(Err(error)),
+        };
+        planned.push(at_hand.map(|result| one.fetched(result, log_start_offset..high_watermark)));
     }
     let mut reads = futures::stream::iter(reads).buffered(FETCH_READS_MAX);
-    let (mut all, mut first) = (Vec::with_capacity(asked.len()), true);
-    while let Some(mut fetched) = reads.next().await {
+    let mut all = Vec::with_capacity(asked.len());
+    let mut first = true;
+    for at_hand in planned {
+        let mut fetched = match at_hand {
+            Some(fetched) => fetched,
+            None => reads.next().await.expect("its read was planned"),
+        };
         // The archive returns a whole batch, however little was planned.
         if let Ok(batches) = &mut fetched.result
             && !batches.is_empty()

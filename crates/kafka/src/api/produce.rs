@@ -80,6 +80,7 @@ struct TopicWrite<'a> {
     call: &'a Call,
     view: &'a View,
     topic: &'a TopicRecord,
+    rules: WriteRules,
     acks: Acks,
     transaction: Option<&'a Transactional>,
     deadline: Millis,
@@ -107,7 +108,8 @@ pub(crate) async fn start(
         let reference = TopicRef::of(&topic.name, topic.topic_id, context.version, TOPIC_IDS_SINCE);
         let write = acks.clone().and_then(|acks| {
             let topic = writable(&view, &reference)?;
-            Ok(TopicWrite { call: &call, view: &view, topic, acks, transaction: transaction.as_ref(), deadline })
+            let rules = WriteRules::of(&view.metadata.topic_config(topic));
+            Ok(TopicWrite { call: &call, view: &view, topic, rules, acks, transaction: transaction.as_ref(), deadline })
         });
         let mut partitions = Vec::with_capacity(topic.partition_data.len());
         for data in topic.partition_data {
@@ -198,19 +200,18 @@ fn write_partition(
     data: PartitionProduceData,
     record_errors_left: &mut usize,
 ) -> PartitionWrite {
-    let TopicWrite { call, view, topic, acks, transaction, deadline } = *write;
+    let TopicWrite { call, view, topic, ref rules, acks, transaction, deadline } = *write;
     let index = data.index;
     let group = match partition_of(topic, index) {
         Ok(group) => group,
         Err(error) => return failed(index, None, refusal(error, NOT_FOUND)),
     };
-    let rules = WriteRules::of(&view.metadata.topic_config(topic));
     let records = data.records.unwrap_or_default();
-    if let Err(refused) = check_topic_settings(view, &rules, group, records.len(), acks) {
+    if let Err(refused) = check_topic_settings(view, rules, group, records.len(), acks) {
         return failed(index, Some(group), refused);
     }
     let wall = runtime::Clock.now().wall;
-    let (batch, append_time) = match check_batch(records.clone(), &rules, wall) {
+    let (batch, append_time) = match check_batch(records.clone(), rules, wall) {
         Ok(checked) => checked,
         Err(
             error @ (BatchError::KeyMissing | BatchError::TimestampAhead { .. } | BatchError::TimestampBehind { .. }),
@@ -254,7 +255,7 @@ fn check_topic_settings(
     bytes: usize,
     acks: Acks,
 ) -> Result<(), Failure> {
-    let voters = (acks == Acks::All).then(|| view.metadata.voters(group));
+    let voters = (acks == Acks::All && rules.replicas_min > 1).then(|| view.metadata.voters(group));
     rules.check(bytes, voters).map_err(|refused| {
         let error = match refused {
             WriteRefused::TooLarge { .. } => ResponseError::MessageTooLarge,
