@@ -11,7 +11,7 @@
 //! Like the journal, it does no I/O: calls put work in, [`Archive::poll`] gives [`Output`]s, among them disk operations. Their
 //! numbers begin at [`FIRST_OP`], so that both can share the disk's threads and one channel of completions.
 //!
-//! One archive file is written at a time, in pieces, each of which is synced: the WAL's own writes come in between.
+//! Each partition writes one archive file at a time, in pieces, each of which is synced: the WAL's own writes come in between.
 //! Besides, each partition may have a draft of compacted files under way ([`Archive::begin_draft`]).
 
 mod archive_file;
@@ -51,11 +51,11 @@ pub enum Output {
     /// Carry this out and hand its completion to [`Archive::complete`].
     Disk(DiskOp),
     /// The archive file is written so far, and can take the next piece.
-    Written,
+    Written(GroupId),
     /// The archive file is complete and durable.
-    Stored(ArchiveFile),
+    Stored(GroupId, ArchiveFile),
     /// The disk is full: the archive file under way was given up.
-    NoRoom,
+    NoRoom(GroupId),
     /// The draft of a group is durable, or was given up: see [`Archive::draft_is_durable`].
     Drafted(GroupId),
     /// Answer to [`Archive::read`]: consecutive entries of one archive file, at least one.
@@ -86,7 +86,7 @@ pub enum Output {
 #[derive(Debug)]
 pub(crate) enum Purpose {
     /// A step of the archive file that is being written.
-    Write,
+    Write(GroupId),
     /// A step of a draft.
     Draft(GroupId, FileId),
     Remove(FileId),
@@ -143,7 +143,7 @@ pub struct Archive {
     replicas: BTreeMap<GroupId, ReplicaFiles>,
     /// The files that were there at the start, and that no replica has adopted yet.
     found: BTreeMap<FileId, u64>,
-    writing: Option<Writing>,
+    writing: BTreeMap<GroupId, Writing>,
     pinned: pinned::PinnedSegments,
     drafts: BTreeMap<GroupId, Draft>,
     /// The highest number that a compacted file has.
@@ -278,8 +278,8 @@ impl Archive {
         assert!(self.can_begin(group, replica, first), "another archive file is in the way");
         let builder = Builder::new(group, replica, (first, offset), state);
         let writing = Writing { group, replica, builder, step: Step::Creating, abandoned: false };
-        self.issue(DiskOpKind::Create { file: writing.temporary(), len: 0 }, Purpose::Write);
-        self.writing = Some(writing);
+        self.issue(DiskOpKind::Create { file: writing.temporary(), len: 0 }, Purpose::Write(group));
+        self.writing.insert(group, writing);
     }
 
     /// Like [`Archive::begin`], for an indexed file of the entries at these extents. Their WAL segments must be pinned,
@@ -293,33 +293,34 @@ impl Archive {
         extents: Vec<Extent>,
     ) {
         self.begin(group, replica, begins, state);
-        self.writing = self.writing.take().map(|it| Writing { builder: it.builder.indexed(extents), ..it });
+        let begun = self.writing.remove(&group).expect("it was just begun");
+        self.writing.insert(group, Writing { builder: begun.builder.indexed(extents), ..begun });
     }
 
     /// Adds the next entries to an indexed file. Wait for [`Output::Stored`] after the last one, otherwise for
     /// [`Output::Written`].
-    pub fn add_outlines(&mut self, outlines: &[Outline]) {
-        let builder = &mut self.writing.as_mut().expect("an archive file was begun").builder;
+    pub fn add_outlines(&mut self, group: GroupId, outlines: &[Outline]) {
+        let builder = &mut self.writing.get_mut(&group).expect("an archive file was begun").builder;
         if outlines.iter().any(|outline| builder.add_outline(outline)) {
-            self.add(&[], true);
+            self.add(group, &[], true);
         } else {
-            self.outputs.push_back(Output::Written);
+            self.outputs.push_back(Output::Written(group));
         }
     }
 
-    /// Whether an archive file that begins with `first` can be begun: none is being written, and what an earlier
+    /// Whether an archive file that begins with `first` can be begun: the group is writing none, and what an earlier
     /// attempt left behind is gone.
     #[must_use]
     pub fn can_begin(&self, group: GroupId, replica: ReplicaId, first: u64) -> bool {
         let temporary = FileId::ArchiveTemporary { group, replica, first };
         let left = self.doomed.contains_key(&temporary) || self.doomed.contains_key(&file(group, replica, first));
-        self.writing.is_none() && !left
+        !self.writing.contains_key(&group) && !left
     }
 
     /// Bytes of the archive file under way.
     #[must_use]
-    pub fn written(&self) -> u64 {
-        self.writing.as_ref().map_or(0, |writing| writing.builder.archive_file.bytes)
+    pub fn written(&self, group: GroupId) -> u64 {
+        self.writing.get(&group).map_or(0, |writing| writing.builder.archive_file.bytes)
     }
 
     /// Adds the next entries. With `last` the archive file is complete: wait for [`Output::Stored`], otherwise for
@@ -327,8 +328,8 @@ impl Archive {
     ///
     /// # Panics
     /// If the piece before it is still being written, or no archive file is.
-    pub fn add(&mut self, entries: &[Entry], last: bool) {
-        let writing = self.writing.as_mut().expect("an archive file was begun");
+    pub fn add(&mut self, group: GroupId, entries: &[Entry], last: bool) {
+        let writing = self.writing.get_mut(&group).expect("an archive file was begun");
         assert!(writing.step == Step::Open, "a piece is under way");
         assert!(
             entries.first().is_none_or(|first| first.index > writing.builder.archive_file.last),
@@ -338,20 +339,20 @@ impl Archive {
         writing.step = if last { Step::Ending } else { Step::Writing };
         let sync = !planted(Plant::ArchiveNotSynced);
         let write = DiskOpKind::Write { file: writing.temporary(), offset: at, data, sync };
-        self.issue(write, Purpose::Write);
+        self.issue(write, Purpose::Write(group));
     }
 
     /// Gives up the archive file under way.
-    pub fn abandon(&mut self) {
-        let Some(writing) = &mut self.writing else { return };
+    pub fn abandon(&mut self, group: GroupId) {
+        let Some(writing) = self.writing.get_mut(&group) else { return };
         writing.abandoned = true;
         if writing.step == Step::Open {
-            self.give_up();
+            self.give_up(group);
         }
     }
 
-    fn give_up(&mut self) {
-        if let Some(writing) = self.writing.take() {
+    fn give_up(&mut self, group: GroupId) {
+        if let Some(writing) = self.writing.remove(&group) {
             self.doomed.insert(writing.temporary(), false);
         }
         self.advance();
@@ -412,9 +413,7 @@ impl Archive {
 
     /// Removes all archive files of a group. Wait for [`Output::Removed`].
     pub fn remove(&mut self, group: GroupId) {
-        if self.writing.as_ref().is_some_and(|writing| writing.group == group) {
-            self.abandon();
-        }
+        self.abandon(group);
         self.abandon_draft(group);
         self.remove_replaced(group);
         if let Some(stored) = self.replicas.remove(&group) {
@@ -445,10 +444,10 @@ impl Archive {
             (Purpose::Bookmark, result) => self.bookmark_step_done(result),
             (Purpose::Uncache, _) => {}
             (Purpose::Trim, result) => self.trim_step_done(result),
-            (Purpose::Write, Ok(_)) => self.step_done(),
-            (Purpose::Write, Err(DiskError::Full)) => {
-                self.give_up();
-                self.outputs.push_back(Output::NoRoom);
+            (Purpose::Write(group), Ok(_)) => self.step_done(group),
+            (Purpose::Write(group), Err(DiskError::Full)) => {
+                self.give_up(group);
+                self.outputs.push_back(Output::NoRoom(group));
             }
             (Purpose::Remove(file), Ok(_)) => {
                 self.doomed.remove(&file);
@@ -485,32 +484,32 @@ impl Archive {
                 let group = reading.range.group;
                 self.outputs.push_back(Output::Unreadable { token: reading.token, group, reason, lost, flaw: None });
             }
-            (Purpose::Write | Purpose::Remove(_), Err(error)) => {
+            (Purpose::Write(_) | Purpose::Remove(_), Err(error)) => {
                 self.outputs.push_back(Output::Failed(error.to_string()));
             }
         }
     }
 
-    fn step_done(&mut self) {
-        let writing = self.writing.as_mut().expect("a step belongs to an archive file under way");
+    fn step_done(&mut self, group: GroupId) {
+        let writing = self.writing.get_mut(&group).expect("a step belongs to an archive file under way");
         if writing.abandoned && writing.step != Step::Renaming {
-            return self.give_up();
+            return self.give_up(group);
         }
-        let (group, replica) = (writing.group, writing.replica);
+        let replica = writing.replica;
         match writing.step {
             Step::Creating | Step::Writing => {
                 writing.step = Step::Open;
-                self.outputs.push_back(Output::Written);
+                self.outputs.push_back(Output::Written(group));
             }
             Step::Ending => {
                 writing.step = Step::Renaming;
                 let to = file(group, replica, writing.builder.archive_file.first);
                 let rename = DiskOpKind::Rename { from: writing.temporary(), to };
-                self.issue(rename, Purpose::Write);
+                self.issue(rename, Purpose::Write(group));
             }
             Step::Renaming => {
                 let (archive_file, abandoned) = (writing.builder.archive_file.clone(), writing.abandoned);
-                self.writing = None;
+                self.writing.remove(&group);
                 if abandoned {
                     self.doomed.insert(file(group, replica, archive_file.first), false);
                     return self.advance();
@@ -518,7 +517,7 @@ impl Archive {
                 let stored = self.replicas.entry(group).or_insert(ReplicaFiles { replica, files: Vec::new() });
                 stored.files.push(archive_file.clone());
                 self.pinned.claim(group, replica, &archive_file);
-                self.outputs.push_back(Output::Stored(archive_file));
+                self.outputs.push_back(Output::Stored(group, archive_file));
             }
             Step::Open => unreachable!("nothing is under way"),
         }
@@ -577,8 +576,7 @@ impl Archive {
 
     /// Reports the end of a group if the last of its files is gone.
     fn report_removed(&mut self, group: GroupId) {
-        let left = self.writing.as_ref().is_some_and(|writing| writing.group == group)
-            || files_of(&self.doomed, group).next().is_some();
+        let left = self.writing.contains_key(&group) || files_of(&self.doomed, group).next().is_some();
         if !left && self.removing.remove(&group) {
             self.outputs.push_back(Output::Removed(group));
         }

@@ -113,7 +113,7 @@ impl Archive {
 
     fn check_pinned(&mut self, segment: u64, now: Mono) {
         // The WAL may move entries, and retire their WAL segment, while their index is being written.
-        let mut claimed = self.writing.iter().flat_map(|writing| writing.builder.archive_file.shares());
+        let mut claimed = self.writing.values().flat_map(|writing| writing.builder.archive_file.shares());
         if claimed.any(|share| share.segment == segment)
             || self.pinned.trim.as_ref().is_some_and(|it| it.segment == segment)
         {

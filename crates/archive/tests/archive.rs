@@ -53,11 +53,11 @@ impl Host {
         let first = pieces[0][0].index;
         self.archive.begin(GROUP, REPLICA, (first, offset_of(&pieces[0][0])), state());
         for (at, piece) in pieces.iter().enumerate() {
-            assert_eq!(self.run(), [Output::Written]);
-            self.archive.add(piece, at + 1 == pieces.len());
+            assert_eq!(self.run(), [Output::Written(GROUP)]);
+            self.archive.add(GROUP, piece, at + 1 == pieces.len());
         }
         match self.run().as_slice() {
-            [Output::Stored(archive_file)] => archive_file.clone(),
+            [Output::Stored(GROUP, archive_file)] => archive_file.clone(),
             other => panic!("{other:?}"),
         }
     }
@@ -223,7 +223,7 @@ fn any_flipped_bit_is_noticed_when_it_is_read() {
 fn only_what_a_checkpoint_names_outlives_a_restart() {
     let (mut host, archive_files) = archived();
     host.archive.begin(GROUP, REPLICA, (21, 36), state());
-    assert_eq!(host.run(), [Output::Written]);
+    assert_eq!(host.run(), [Output::Written(GROUP)]);
     let (host, adopted) = host.restart(vec![archive_files[0].clone()]);
     assert_eq!(
         (adopted, host.disk.names()),
@@ -239,9 +239,9 @@ fn a_full_disk_gets_its_space_back() {
     let used: usize = host.disk.names().iter().map(|file| host.disk.content(*file).map_or(0, <[u8]>::len)).sum();
     host.disk.space = Some(used + 100_000);
     host.archive.begin(GROUP, REPLICA, (21, 36), state());
-    assert_eq!(host.run(), [Output::Written]);
-    host.archive.add(&entries(21, 30), true);
-    assert_eq!(host.run(), [Output::NoRoom]);
+    assert_eq!(host.run(), [Output::Written(GROUP)]);
+    host.archive.add(GROUP, &entries(21, 30), true);
+    assert_eq!(host.run(), [Output::NoRoom(GROUP)]);
     assert_eq!((host.disk.names().len(), host.archive.can_begin(GROUP, REPLICA, 21)), (2, true));
     assert_eq!(host.read((13, 20), None, 1), Ok(entries(13, 13)), "what is there can be read");
 }

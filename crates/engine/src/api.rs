@@ -4,10 +4,7 @@ mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use archive::LostRecords;
-use base::{
-    ClusterVersion, ErrorCode, GroupId, Incarnation, LeaseId, Mono, NodeId, ReplicaId, RequestId, VersionRange,
-};
+use base::{ClusterVersion, ErrorCode, GroupId, Incarnation, LeaseId, Mono, NodeId, ReplicaId, RequestId};
 use bytes::Bytes;
 use compute::{StartId, VmAction, VmReport};
 use coordinator::{GroupsReply, GroupsRequest, Marker, TransactionsReply, TransactionsRequest};
@@ -15,7 +12,7 @@ use journal::{DiskDone, DiskError, DiskOp, OpId};
 use metadata::{Command, CommandResult};
 use minicbor::{Decode, Encode};
 use multiraft::Role;
-use wire::{Channel, Entry, JoinAccepted, Member, PeerMessage, RaftTiming};
+use wire::{Channel, Entry, JoinAccepted, Member, PeerMessage};
 
 pub use self::status::{GroupView, NodeStatus};
 use crate::{EngineId, Engines, Mail, Work, Worked};

@@ -16,6 +16,11 @@ pub const EARLY_VOTES_MAX: usize = 1_024;
 pub const ARCHIVE_BACKLOG_SEGMENTS_MAX: u64 = 2;
 /// ... each by this long at most.
 pub const PRODUCE_DELAY_MAX: Millis = Millis(500);
+/// The archiver's jobs that run at once. No further one begins while their reads may take so many bytes together.
+pub const ARCHIVER_JOBS_MAX: usize = 32;
+pub const ARCHIVER_BYTES_MAX: u64 = 12 << 20;
+/// Even a small archive file costs several syncs, so a busy log gives each partition time to gather this part of a segment.
+pub const ARCHIVE_GROUP_SHARE: u64 = 64;
 /// The scrubber reads so many bytes at once.
 pub const SCRUB_PIECE_BYTES: usize = 1 << 20;
 /// It reads so many pieces between two checks of retention (10 s).

@@ -218,7 +218,7 @@ fn volumes() {
         state.apply(index, &command.to_entry(&[7; 4096])).unwrap();
     }
     fixtures.value(V5, "state", &state);
-    let contents = [Content::Hole, Content::Damaged, Content::Data { index: 5, bytes: "data".into() }];
+    let contents = [Content::Hole, Content::Damaged { index: None }, Content::Data { index: 5, bytes: "data".into() }];
     let pull = Pull { extent: 1, since: 2, through: 5, reason: PullReason::Repair };
     let runs = contents.map(|content| Run { blocks: 300..301, content }).into();
     fixtures.value(V5, "part", &Message::Part(Part { pull, changed: 5, runs, digest: 6 }));

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use crc32c::{crc32c, crc32c_append};
 
 use crate::DiskDone;
+use crate::limits::WAL_READ_GAP_BYTES;
 
 /// The place of a record batch's CRC-32C, which is big-endian and covers all that follows (KIP-98).
 const BATCH_CRC: Range<usize> = 17..21;
@@ -38,11 +39,40 @@ pub struct RecordCheck {
 }
 
 impl RecordCheck {
+    /// Whether the spans lie so far apart that only they are read. The answer then has one after the other.
+    #[must_use]
+    pub fn is_scattered(&self) -> bool {
+        self.spans.windows(2).any(|pair| (pair[1].start - pair[0].end) as u64 > WAL_READ_GAP_BYTES)
+    }
+
+    /// The place of each span in the answer.
+    pub fn places(&self) -> impl Iterator<Item = Range<usize>> {
+        let is_scattered = self.is_scattered();
+        self.spans.iter().scan(0, move |end, span| {
+            *end += span.len();
+            Some(if is_scattered { *end - span.len()..*end } else { span.clone() })
+        })
+    }
+
+    /// The data of the answer, from all bytes of the read.
+    fn select(&self, data: Bytes) -> Bytes {
+        if !self.is_scattered() {
+            return data;
+        }
+        Vec::from_iter(self.spans.iter().map_while(|span| data.get(span.clone()))).concat().into()
+    }
+
     /// The answer to the read that brought `data`.
     #[must_use]
     pub fn run(&self, data: Bytes) -> DiskDone {
-        let is_sound = |span: &Range<usize>| data.get(span.clone()).is_some_and(|bytes| self.are_sound(bytes));
-        let verified = self.spans.iter().all(is_sound) || planted(Plant::DamagedReadPassed);
+        self.run_on_selected(self.select(data))
+    }
+
+    /// The same, for a disk that has read only the spans of a scattered read.
+    #[must_use]
+    pub fn run_on_selected(&self, data: Bytes) -> DiskDone {
+        let is_sound = |place| data.get(place).is_some_and(|bytes| self.are_sound(bytes));
+        let verified = self.places().all(is_sound) || planted(Plant::DamagedReadPassed);
         DiskDone::Records { data, verified }
     }
 

@@ -55,10 +55,8 @@ impl CheckpointCheck {
 
     pub fn on_listed(&mut self, length: Option<u64>) -> Result<(), JournalError> {
         match length {
-            Some(found) if found == self.bytes => Ok(()),
-            Some(found) => {
-                self.on_damage(found.min(self.bytes), &format!("has {found} bytes instead of {}", self.bytes))
-            }
+            Some(found) if found >= self.bytes => Ok(()),
+            Some(found) => self.on_damage(found, &format!("has {found} bytes instead of {}", self.bytes)),
             None => self.on_damage(0, "is missing"),
         }
     }

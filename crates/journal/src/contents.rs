@@ -42,6 +42,7 @@ pub enum RecordContent {
 
 /// What comes next in a segment.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(clippy::large_enum_variant, reason = "nearly all are records, and each is handed over at once")]
 pub enum Found {
     Record(LogRecord),
     /// Between sound frames, records from one number up to before another are missing.

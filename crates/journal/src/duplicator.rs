@@ -3,7 +3,7 @@
 //! A running node can write a checkpoint again from memory, but a starting one cannot, and no other replica has the same one.
 //! Nothing waits for a duplicate. One that cannot be written is tried again when its checkpoint is next scrubbed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::GroupId;
 use base::limits::CHECKPOINT_CHUNK_BYTES;
@@ -19,6 +19,10 @@ use crate::table::{Group, Table};
 pub(crate) struct Duplicator {
     pub is_enabled: bool,
     waiting: BTreeSet<GroupId>,
+    /// Each tick allows one of them, which bounds the syncs that many partitions can cause.
+    pub has_turn: bool,
+    /// These duplicates lack the amendments from an offset on. They are useless until they have them, so they need no turn.
+    amended: BTreeMap<GroupId, u64>,
     /// The groups take turns, so that a busy one does not keep the others waiting.
     next_turn: u64,
     job: Option<Job>,
@@ -41,6 +45,8 @@ enum Step {
     Creating,
     Reading { chunk: usize },
     Writing { chunk: usize },
+    ReadingAmendments { offset: u64 },
+    Appending,
 }
 
 enum Next {
@@ -55,26 +61,48 @@ impl Duplicator {
         self.waiting.insert(group);
     }
 
-    /// Begins the next job. One call a tick bounds the syncs that many partitions can cause.
+    /// The group has a new file, or one that was `amended` behind so many bytes.
+    pub fn on_checkpoint(&mut self, group: GroupId, amended: Option<u64>) {
+        if let Some(bytes) = amended {
+            self.amended.entry(group).or_insert(bytes);
+        } else {
+            self.amended.remove(&group);
+            self.request(group);
+        }
+    }
+
+    fn next_group(&self) -> Option<GroupId> {
+        let waiting = self.waiting.range(GroupId(self.next_turn)..).next().or(self.waiting.first());
+        waiting.filter(|_| self.has_turn).or(self.amended.keys().next()).copied()
+    }
+
+    /// Begins the next job, if one is due.
     pub fn begin(&mut self, table: &Table, files: &mut CheckpointFiles, io: &mut Io) {
         // A duplicate would make up for that mistake.
         while self.is_enabled
             && !planted(Plant::OldCheckpointRemovedEarly)
             && self.job.is_none()
-            && let Some(&group) = self.waiting.range(GroupId(self.next_turn)..).next().or(self.waiting.first())
+            && let Some(group) = self.next_group()
         {
-            self.next_turn = group.0.wrapping_add(1);
             let original = table.get(group).and_then(|stored| stored.file(group));
             let duplicate = original.and_then(FileId::duplicate);
             if duplicate.is_some_and(|file| files.is_doomed(file)) {
                 return;
             }
-            self.waiting.remove(&group);
+            let amended_from = self.amended.remove(&group);
+            if amended_from.is_none() {
+                self.waiting.remove(&group);
+                self.next_turn = group.0.wrapping_add(1);
+            }
             let Some((original, duplicate)) = original.zip(duplicate) else { continue };
+            self.has_turn &= amended_from.is_some();
             files.hold(original);
             files.hold(duplicate);
             let (step, op) = if files.duplicates.insert(duplicate) {
                 (Step::Creating, DiskOpKind::Create { file: duplicate, len: 0 })
+            } else if let Some((offset, stored)) = amended_from.zip(table.get(group)) {
+                let len = (stored.checkpoint_bytes - offset) as usize;
+                (Step::ReadingAmendments { offset }, DiskOpKind::Read { file: original, offset, len })
             } else {
                 (Step::Uncaching, DiskOpKind::Uncache { file: duplicate })
             };
@@ -135,7 +163,20 @@ impl Job {
                 )
             }
             (Step::Writing { chunk }, DiskDone::Done) => copy(chunk + 1),
-            (Step::Creating | Step::Reading { .. } | Step::Writing { .. }, _) => Next::Failed,
+            // These bytes replace nothing, so their verification can wait for the scrubber.
+            (Step::ReadingAmendments { offset }, DiskDone::Data(data)) if !data.is_empty() => {
+                let sync = !planted(Plant::AmendmentNotSynced);
+                Next::Step(Step::Appending, DiskOpKind::Write { file: self.duplicate, offset, data: vec![data], sync })
+            }
+            (Step::Appending, DiskDone::Done) => Next::Complete,
+            (
+                Step::Creating
+                | Step::Reading { .. }
+                | Step::Writing { .. }
+                | Step::ReadingAmendments { .. }
+                | Step::Appending,
+                _,
+            ) => Next::Failed,
         }
     }
 }

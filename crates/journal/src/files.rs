@@ -1,8 +1,8 @@
 //! Writes checkpoint files so that a crash always leaves a complete one.
 //!
 //! A file is written under a temporary name, synced, renamed, and only then recorded in the WAL. Its predecessor is
-//! removed once that record is durable. One file is written at a time, in pieces, so that a large state never crowds
-//! out small writes.
+//! removed once that record is durable. A large file is written alone and in pieces, so that it never crowds out small
+//! writes. An amendment is appended to the present file instead, in blocks of its own, so a torn one harms nothing.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,14 +12,45 @@ use bytes::Bytes;
 use crc32c::{crc32c, crc32c_append};
 
 use crate::api::{DiskOpKind, FileId};
+use crate::framing::padded;
 use crate::io::{Io, Purpose};
-use crate::limits::CHECKPOINT_WRITE_BYTES;
+use crate::limits::{CHECKPOINT_FILES_MAX, CHECKPOINT_WRITE_BYTES, SMALL_CHECKPOINT_BYTES};
+use crate::table::Group;
 
 /// CRC-32C of a state, and of each of its chunks.
 pub(crate) fn checksums(state: &[u8]) -> (u32, Vec<u32>) {
     let chunks = state.chunks(limits::CHECKPOINT_CHUNK_BYTES);
     let whole = chunks.clone().fold(0, crc32c_append);
     (whole, chunks.map(crc32c).collect())
+}
+
+/// The blocks that are appended to a checkpoint's file, and the checksums of the whole file afterwards.
+pub(crate) struct Amendment {
+    pub offset: u64,
+    pub blocks: Bytes,
+    pub crc: u32,
+    pub chunks: Vec<u32>,
+}
+
+impl Amendment {
+    pub(crate) fn of(stored: &Group, state: &[u8]) -> Amendment {
+        let offset = padded(stored.checkpoint_bytes);
+        let hole = (offset - stored.checkpoint_bytes) as usize;
+        let mut added = vec![0; hole + padded(state.len() as u64) as usize];
+        added[hole..hole + state.len()].copy_from_slice(state);
+        let mut chunks = stored.checkpoint_chunks.clone();
+        let room = chunks.len() * limits::CHECKPOINT_CHUNK_BYTES - stored.checkpoint_bytes as usize;
+        let (in_last_chunk, rest) = added.split_at(room.min(added.len()));
+        let last = chunks.last_mut().expect("the checkpoint has a file");
+        *last = crc32c_append(*last, in_last_chunk);
+        chunks.extend(checksums(rest).1);
+        Amendment {
+            offset,
+            crc: crc32c_append(stored.checkpoint_crc, &added),
+            blocks: Bytes::from(added).slice(hole..),
+            chunks,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -31,6 +62,8 @@ struct Job {
     state: Bytes,
     /// Later writes depend on this file.
     barrier: bool,
+    /// Where an amendment goes in the file that exists.
+    appends_at: Option<u64>,
     step: Step,
 }
 
@@ -40,6 +73,7 @@ enum Step {
     Creating,
     Writing { from: usize },
     Renaming,
+    Appending,
 }
 
 /// The checkpoint files under way.
@@ -62,12 +96,27 @@ impl CheckpointFiles {
 
     /// A checkpoint with a state was queued.
     pub(crate) fn write(&mut self, order: u64, group: GroupId, (index, state): (u64, Bytes), barrier: bool) {
-        self.jobs.push_back(Job { order, group, index, state, barrier, step: Step::Waiting });
+        self.jobs.push_back(Job { order, group, index, state, barrier, appends_at: None, step: Step::Waiting });
+    }
+
+    /// An amendment to the file with that index was queued.
+    pub(crate) fn append(&mut self, order: u64, group: GroupId, (index, state): (u64, Bytes), offset: u64) {
+        self.jobs.push_back(Job {
+            order,
+            group,
+            index,
+            state,
+            barrier: false,
+            appends_at: Some(offset),
+            step: Step::Waiting,
+        });
     }
 
     /// Another checkpoint was queued that names the same file, which therefore cannot be given up.
     pub(crate) fn share(&mut self, group: GroupId, index: u64) {
-        for job in self.jobs.iter_mut().filter(|job| (job.group, job.index) == (group, index)) {
+        for job in
+            self.jobs.iter_mut().filter(|job| job.group == group && (job.index == index || job.appends_at.is_some()))
+        {
             job.barrier = true;
         }
     }
@@ -92,7 +141,7 @@ impl CheckpointFiles {
         for job in std::mem::take(&mut self.jobs) {
             let removed = !job.barrier && self.removals.range(job.order..).any(|(_, group)| *group == job.group);
             let begun = job.step != Step::Waiting;
-            if removed && (!begun || io.cancel_waiting(&Purpose::CheckpointFile)) {
+            if removed && (!begun || io.cancel_waiting(&Purpose::CheckpointFile(job.order))) {
                 mark(Mark::CheckpointOfRemovedGivenUp);
                 if begun {
                     self.doom(FileId::CheckpointTemporary { group: job.group, index: job.index });
@@ -141,32 +190,33 @@ impl CheckpointFiles {
         self.doomed.remove(&file);
     }
 
-    /// Takes the active file's next step. Returns the order of its checkpoint when the file is durable.
-    pub(crate) fn step_done(&mut self, io: &mut Io) -> Option<u64> {
-        let job = self.jobs.front_mut().expect("a step belongs to a file under way");
+    /// Takes a file's next step. Returns whether the file is durable.
+    pub(crate) fn step_done(&mut self, order: u64, io: &mut Io) -> bool {
+        let at = self.jobs.iter().position(|job| job.order == order).expect("a step belongs to a file under way");
+        let job = &mut self.jobs[at];
         let (group, index) = (job.group, job.index);
         let temporary = FileId::CheckpointTemporary { group, index };
         let from = match job.step {
             Step::Waiting => unreachable!("nothing was asked of the disk yet"),
             Step::Creating => 0,
             Step::Writing { from } => from + CHECKPOINT_WRITE_BYTES,
-            Step::Renaming => return self.jobs.pop_front().map(|job| job.order),
+            Step::Renaming | Step::Appending => return self.jobs.remove(at).is_some(),
         };
         if from < job.state.len() {
             job.step = Step::Writing { from };
             let piece = job.state.slice(from..job.state.len().min(from + CHECKPOINT_WRITE_BYTES));
             let sync = !planted(Plant::CheckpointNotSynced);
             let write = DiskOpKind::Write { file: temporary, offset: from as u64, data: vec![piece], sync };
-            io.issue(write, Purpose::CheckpointFile);
+            io.issue(write, Purpose::CheckpointFile(order));
         } else {
             job.step = Step::Renaming;
             let to = FileId::Checkpoint { group, index };
-            io.issue(DiskOpKind::Rename { from: temporary, to }, Purpose::CheckpointFile);
+            io.issue(DiskOpKind::Rename { from: temporary, to }, Purpose::CheckpointFile(order));
         }
-        None
+        false
     }
 
-    /// Begins the next file and removes the doomed ones that nobody reads.
+    /// Begins the next files and removes the doomed ones that nobody reads.
     pub(crate) fn advance(&mut self, io: &mut Io) {
         for (file, removing) in &mut self.doomed {
             if !*removing && !self.readers.contains_key(file) {
@@ -174,16 +224,40 @@ impl CheckpointFiles {
                 io.issue(DiskOpKind::Remove { file: *file }, Purpose::RemoveFile(*file));
             }
         }
-        let Some(job) = self.jobs.front_mut().filter(|job| job.step == Step::Waiting) else { return };
-        // A new life of a group may reuse a name: not before the old file is gone, and nothing refers to it.
-        let referred = self.removals.range(..job.order).any(|(_, group)| *group == job.group);
-        let (group, index) = (job.group, job.index);
-        let names = [FileId::Checkpoint { group, index }, FileId::CheckpointTemporary { group, index }];
-        if referred || names.iter().any(|name| self.doomed.contains_key(name)) {
-            return;
+        for at in 0..self.jobs.len().min(if io.is_full() { 1 } else { CHECKPOINT_FILES_MAX }) {
+            if self.jobs[at].step == Step::Waiting && self.may_begin(at) {
+                self.jobs[at].begin(io);
+            }
         }
-        job.step = Step::Creating;
-        let file = FileId::CheckpointTemporary { group: job.group, index: job.index };
-        io.issue(DiskOpKind::Create { file, len: 0 }, Purpose::CheckpointFile);
+    }
+
+    fn may_begin(&self, at: usize) -> bool {
+        let Job { order, group, index, ref state, .. } = self.jobs[at];
+        let has_turn =
+            at == 0 || state.len() <= SMALL_CHECKPOINT_BYTES && self.jobs.range(..at).all(|job| job.group != group);
+        // A new life of a group may reuse a name: not before the old file is gone, and nothing refers to it.
+        let is_referred = self.removals.range(..order).any(|(_, removed)| *removed == group);
+        let names = [FileId::Checkpoint { group, index }, FileId::CheckpointTemporary { group, index }];
+        has_turn && !is_referred && !names.iter().any(|name| self.doomed.contains_key(name))
+    }
+}
+
+impl Job {
+    fn begin(&mut self, io: &mut Io) {
+        let Job { group, index, .. } = *self;
+        let op = if let Some(offset) = self.appends_at {
+            self.step = Step::Appending;
+            let sync = !planted(Plant::AmendmentNotSynced);
+            DiskOpKind::Write {
+                file: FileId::Checkpoint { group, index },
+                offset,
+                data: vec![self.state.clone()],
+                sync,
+            }
+        } else {
+            self.step = Step::Creating;
+            DiskOpKind::Create { file: FileId::CheckpointTemporary { group, index }, len: 0 }
+        };
+        io.issue(op, Purpose::CheckpointFile(self.order));
     }
 }

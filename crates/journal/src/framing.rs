@@ -266,6 +266,9 @@ pub(crate) struct Frame {
     pub last_lsn: u64,
 }
 
+/// A payload of this size is never worth a part of its own.
+const TINY_BYTES: usize = 512;
+
 impl FrameBuilder {
     /// An empty frame for the segment `sequence`, whose first record is `lsn`.
     pub(crate) fn new(sequence: u64, lsn: u64) -> Self {
@@ -299,7 +302,8 @@ impl FrameBuilder {
         let at = self.bytes;
         let (head, crc) = encode_head(self.seed, self.next_lsn, about, payload);
         self.buffer.put_slice(&head);
-        if payload.len() <= COPY_BYTES_MAX {
+        // A buffer that grows is copied again and again.
+        if payload.len() <= COPY_BYTES_MAX && (payload.len() <= TINY_BYTES || self.bytes <= COPY_BYTES_MAX) {
             self.buffer.put_slice(payload);
         } else {
             self.parts.push(self.buffer.split().freeze());

@@ -34,8 +34,8 @@ pub(crate) enum Purpose {
     SpareCreate(u64),
     /// A segment becomes a spare.
     SpareRecycle(u64),
-    /// The active checkpoint file's next step.
-    CheckpointFile,
+    /// A step of the checkpoint file with this number in the queue.
+    CheckpointFile(u64),
     /// The next step of the duplicator.
     Duplicate,
     RemoveFile(FileId),

@@ -48,6 +48,9 @@ pub(crate) struct Layout {
     segments: BTreeMap<u64, BTreeMap<GroupId, Occupancy>>,
     /// The segment, group and index with which the last run would go on.
     next: Option<(u64, GroupId, u64)>,
+    /// How often something else lies between two entries of each segment, and where the last entry ends.
+    gaps: BTreeMap<u64, u64>,
+    end: usize,
 }
 
 impl Layout {
@@ -58,10 +61,18 @@ impl Layout {
         if self.next.replace((place.segment, group, index + 1)) != Some((place.segment, group, index)) {
             occupancy.runs.push(place.offset);
         }
+        if std::mem::replace(&mut self.end, place.offset as usize + place.record_bytes()) != place.offset as usize {
+            *self.gaps.entry(place.segment).or_default() += 1;
+        }
     }
 
     pub(crate) fn forget_below(&mut self, segment: u64) {
         self.segments = self.segments.split_off(&segment);
+        self.gaps = self.gaps.split_off(&segment);
+    }
+
+    pub(crate) fn gaps(&self, segment: u64) -> u64 {
+        self.gaps.get(&segment).copied().unwrap_or(0)
     }
 
     pub(crate) fn of(&self, segment: u64) -> Option<&BTreeMap<GroupId, Occupancy>> {

@@ -38,14 +38,14 @@
 //! - A segment is reused only when no log has an entry in it, a durable frame says so, and a later durable frame marks
 //!   that one. The states at the head of the open segment stand in for everything older: recycling forgets no vote.
 //! - A checkpoint counts from the record in the log that names its size and checksum; its file is durable before, and
-//!   the file before it is removed after.
+//!   the file before it is removed after. A file may be longer than that record says, because of an amendment that never counted.
 //! - A full disk stops nothing for good: the operation waits and is tried again. The spare that is prepared ahead is the
 //!   reserve: when it cannot be made the disk counts as full, before the open segment is.
 //!
 //! # The archive
 //!
 //! Old entries of large partitions move to files of their own, which the `archive` crate writes into the same directory
-//! ([`Journal::large_log`] says whose). Then their partition gets a checkpoint, and the journal forgets them.
+//! ([`Journal::large_logs`] says whose). Then their partition gets a checkpoint, and the journal forgets them.
 //!
 //! Alternatively the entries stay where they are, and the archive writes only an index. A hard link first pins their
 //! segment ([`Journal::pin`]). The WAL never recycles a pinned segment: it removes its own name, and reports
@@ -155,6 +155,21 @@ impl Journal {
     /// If it lies below the group's latest checkpoint or, without `install`, beyond its log.
     pub fn checkpoint(&mut self, checkpoint: Checkpoint) {
         self.run(|running, io| running.checkpoint(checkpoint, io));
+    }
+
+    /// Whether the group's latest checkpoint has this index, has a file, and is durable. Its duplicate needs room too.
+    #[must_use]
+    pub fn can_amend(&self, group: GroupId, index: u64) -> bool {
+        let latest = self.running().and_then(|running| running.views.latest_checkpoint(group));
+        !self.is_short_of_space()
+            && latest.is_some_and(|(latest, bytes, _)| latest == index && bytes > 0)
+            && self.checkpoint_of(group).is_some_and(|it| it.index == index)
+    }
+
+    /// Like [`Journal::checkpoint`], but appends its state to the file of the previous one, in blocks of its own that zeros
+    /// fill. It needs [`Journal::can_amend`] and cluster version 5.
+    pub fn amend_checkpoint(&mut self, checkpoint: Checkpoint) {
+        self.run(|running, io| running.amend_checkpoint(checkpoint, io));
     }
 
     /// Forgets a group. Ends with [`Output::Removed`]. Until then a crash brings it back.
@@ -317,17 +332,35 @@ impl Journal {
         running.relocation.wants_checkpoint(group, &running.table, self.io.now)
     }
 
-    /// The group that most needs its old entries to be archived, so that the log can be used again: those whose logs begin
+    /// The groups that most need their old entries to be archived, so that the log can be used again: those whose logs begin
     /// in the oldest segment are too large to be moved.
     #[must_use]
-    pub fn large_log(&self) -> Option<GroupId> {
-        self.running()?.relocation.large
+    pub fn large_logs(&self) -> &[GroupId] {
+        self.running().map_or(&[], |running| &running.relocation.large)
     }
 
-    /// Nothing of [`Journal::large_log`] can be archived, so it is written again at the end of the log, if it has at most three
+    /// The bytes of a group's durable entries.
+    #[must_use]
+    pub fn bytes_of(&self, group: GroupId) -> u64 {
+        self.running().and_then(|running| running.table.get(group)).map_or(0, |group| group.log.bytes() as u64)
+    }
+
+    /// Whether a long log may grow on for now, until each of its groups has so many bytes in it.
+    #[must_use]
+    pub fn may_grow(&self, group_bytes: u64) -> bool {
+        self.running().is_some_and(|running| running.pool.may_grow(running.table.len() as u64 * group_bytes, &self.io))
+    }
+
+    /// Whether the disk has room for several new files of the archive.
+    #[must_use]
+    pub fn has_ample_space(&self) -> bool {
+        self.running().is_some_and(|running| running.pool.has_ample_space(&self.io))
+    }
+
+    /// Nothing of this one of [`Journal::large_logs`] can be archived, so it is written again at the end of the log, if it has at most three
     /// quarters of a segment and the log has grown enough to be worth it.
-    pub fn move_log(&mut self) {
-        self.run(|running, _| running.move_log());
+    pub fn move_log(&mut self, group: GroupId) {
+        self.run(|running, _| running.move_log(group));
     }
 
     /// Replaces every file of the log that has held anything so far, as soon as the disk has room for that. Entries that no
@@ -336,7 +369,7 @@ impl Journal {
         self.run(Running::renew_files);
     }
 
-    /// Whether some of those files are left. Like a long log, they wait for [`Journal::large_log`] to be archived.
+    /// Whether some of those files are left. Like a long log, they wait for [`Journal::large_logs`] to be archived.
     #[must_use]
     pub fn is_renewing(&self) -> bool {
         self.running().is_some_and(|running| running.pool.is_renewing())

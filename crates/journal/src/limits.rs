@@ -14,9 +14,20 @@ pub const WAL_UNZEROED_FRAME_BYTES_MIN: u64 = 16 << 10;
 pub const WAL_RECOVERY_READ_BYTES: usize = 1 << 20;
 /// Records of other groups that one read of the log skips over rather than being split in two.
 pub const WAL_READ_GAP_BYTES: u64 = 16 << 10;
-/// Disk reads that one read of the log causes; a group that wrote little lies scattered among the others, and its
-/// readers take what they get.
-pub const WAL_READ_STRETCHES_MAX: usize = 64;
+/// Pieces of a segment that lie further apart are still read in one operation while they average less than this.
+pub const WAL_SCATTERED_PIECE_BYTES: usize = 64 << 10;
+/// The pieces of one read of the log, or one for each block that it may return. A group that wrote little lies scattered among
+/// the others, and its readers take what they get.
+pub const WAL_READ_PIECES_MAX: usize = 64;
+/// The logs that the journal names for the archiver at once.
+pub const LARGE_LOGS_MAX: usize = 256;
+/// A busy log with many groups may grow to so many segments, so that each group leaves it in larger pieces.
+pub const WAL_BUSY_SEGMENTS_MAX: u64 = 16;
+/// A log is busy for this long after it has begun a segment.
+pub const WAL_BUSY_FOR: Millis = Millis(2_000);
+/// Checkpoint files that are written at once. All but the oldest must be small.
+pub const CHECKPOINT_FILES_MAX: usize = 16;
+pub const SMALL_CHECKPOINT_BYTES: usize = 64 << 10;
 /// Between tries of an operation for which the disk was full.
 pub const DISK_FULL_RETRY: Millis = Millis(200);
 /// Bytes of a checkpoint file written at once, so that the log's small writes come in between.

@@ -39,6 +39,12 @@ impl Journal {
         self.running()?.table.layout.of(segment)
     }
 
+    /// How often padding or the log's own records lie between the entries of a segment.
+    #[must_use]
+    pub fn gaps(&self, segment: u64) -> u64 {
+        self.running().map_or(0, |running| running.table.layout.gaps(segment))
+    }
+
     /// Whether a segment will never be written again, not even after a crash.
     #[must_use]
     pub fn is_sealed(&self, segment: u64) -> bool {

@@ -16,7 +16,7 @@ use base::{Mono, limits};
 
 use crate::api::{DiskOpKind, FileId, Output};
 use crate::io::{Io, Purpose};
-use crate::limits::{WAL_DEMAND_WINDOW, WAL_SPARE_SEGMENTS_MAX};
+use crate::limits::{WAL_BUSY_FOR, WAL_BUSY_SEGMENTS_MAX, WAL_DEMAND_WINDOW, WAL_SPARE_SEGMENTS_MAX};
 
 /// Files of a log just before the archiver frees some: those it waits for, one that is opened meanwhile, and the spare.
 const CYCLE_SEGMENTS: usize = limits::ARCHIVE_AFTER_SEGMENTS as usize + 2;
@@ -145,6 +145,18 @@ impl Pool {
         let spares = self.spare_bytes();
         let ignored = if self.slack() > 0 { spares.saturating_sub(self.segment_bytes) } else { 0 };
         self.bytes() - ignored >= limits::ARCHIVE_AFTER_SEGMENTS * self.segment_bytes
+    }
+
+    pub(crate) fn has_ample_space(&self, io: &Io) -> bool {
+        !io.is_full() && self.slack() >= WAL_BUSY_SEGMENTS_MAX
+    }
+
+    /// Whether the log is busy, and still needs less than `bytes`.
+    pub(crate) fn may_grow(&self, bytes: u64, io: &Io) -> bool {
+        let is_busy = self.begun.back().is_some_and(|at| io.now.since(*at) < WAL_BUSY_FOR);
+        let is_short =
+            (self.live.range(self.oldest..).count() as u64) < WAL_BUSY_SEGMENTS_MAX.min(bytes / self.segment_bytes);
+        is_busy && is_short && self.has_ample_space(io) && !self.is_renewing()
     }
 
     /// Bytes of all of them.

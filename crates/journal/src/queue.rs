@@ -34,7 +34,7 @@ impl Draft {
             }
     }
 
-    fn group(&self) -> GroupId {
+    pub(crate) fn group(&self) -> GroupId {
         match self {
             Draft::HardState { group, .. } | Draft::Entry { group, .. } => *group,
         }
@@ -231,6 +231,7 @@ mod tests {
 
     fn checkpoint(group: u64, ready: bool, barrier: bool) -> Item {
         let position = CheckpointPosition {
+            amends: None,
             replica: ReplicaId(1),
             meta: SnapshotMeta::default(),
             bytes: 0,

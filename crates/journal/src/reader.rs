@@ -12,10 +12,11 @@ use crc32c::crc32c;
 use wire::Entry;
 
 use crate::api::{CheckpointPart, DamagedRecord, DiskOpKind, FileId, JournalError, Output, ReadError, corrupt};
+use crate::check::RecordCheck;
 use crate::framing::{BLOCK_BYTES, COPY_BYTES_MAX, segment_check, take_entry};
 use crate::index::Place;
 use crate::io::{Io, Purpose};
-use crate::limits::{WAL_READ_GAP_BYTES, WAL_READ_STRETCHES_MAX};
+use crate::limits::{WAL_READ_GAP_BYTES, WAL_READ_PIECES_MAX, WAL_SCATTERED_PIECE_BYTES};
 use crate::table::{Group, Table};
 use crate::view::View;
 
@@ -29,6 +30,9 @@ pub(crate) struct Stretch {
     len: usize,
     /// (slot of the job, index, place).
     wanted: Vec<(usize, u64, Place)>,
+    /// The parts of it that lie far apart, and their bytes.
+    pieces: usize,
+    piece_bytes: usize,
 }
 
 /// One disk read of a checkpoint.
@@ -94,11 +98,24 @@ pub(crate) struct Range {
 impl Stretch {
     fn of(job: u64, slot: usize, index: u64, place: Place) -> Self {
         let (segment, offset, len) = (place.segment, u64::from(place.offset), place.record_bytes());
-        Stretch { job, segment, may_fail: true, offset, len, wanted: vec![(slot, index, place)] }
+        Stretch {
+            job,
+            segment,
+            may_fail: true,
+            offset,
+            len,
+            wanted: vec![(slot, index, place)],
+            pieces: 1,
+            piece_bytes: len,
+        }
+    }
+
+    fn check(&self) -> RecordCheck {
+        segment_check(self.segment, self.wanted.iter().map(|(.., place)| self.span(*place)).collect())
     }
 
     pub(crate) fn issue(self, io: &mut Io) {
-        let check = segment_check(self.segment, self.wanted.iter().map(|(.., place)| self.span(*place)).collect());
+        let check = self.check();
         let read =
             DiskOpKind::ReadRecords { file: FileId::Wal(self.segment), offset: self.offset, len: self.len, check };
         io.issue(read, Purpose::Entries(self));
@@ -110,15 +127,13 @@ impl Stretch {
         start..start + place.record_bytes()
     }
 
-    /// Takes the place in if it lies close behind.
-    fn extend(&mut self, slot: usize, index: u64, place: Place) -> bool {
-        let (end, offset) = (self.offset + self.len as u64, u64::from(place.offset));
-        let near = place.segment == self.segment && offset >= end && offset - end <= WAL_READ_GAP_BYTES;
-        if near {
-            self.len = (offset - self.offset) as usize + place.record_bytes();
-            self.wanted.push((slot, index, place));
-        }
-        near
+    /// The bytes between its end and a place behind it in the same segment.
+    fn gap_before(&self, place: Place) -> Option<u64> {
+        u64::from(place.offset).checked_sub(self.offset + self.len as u64).filter(|_| place.segment == self.segment)
+    }
+
+    fn has_small_pieces(&self) -> bool {
+        self.piece_bytes < self.pieces * WAL_SCATTERED_PIECE_BYTES
     }
 }
 
@@ -165,6 +180,8 @@ impl Reader {
         let (mut slots, mut stretches) = (Vec::new(), Vec::<Stretch>::new());
         // What is returned, and what is read for it: a group that wrote little lies scattered among the others.
         let (mut bytes, mut read) = (0usize, 0usize);
+        let mut pieces_left =
+            WAL_READ_PIECES_MAX.max(range.bytes_max.min(limits::LOG_READ_BYTES_MAX) / BLOCK_BYTES as usize);
         for index in range.low..=range.high {
             let (size, entry, place) = match view.in_memory(index) {
                 Some(entry) => (entry.data.len(), Some(entry.clone()), None),
@@ -180,15 +197,21 @@ impl Reader {
             }
             if let Some(place) = place {
                 let slot = slots.len();
-                let before = stretches.last().map_or(0, |stretch| stretch.len);
-                let full = stretches.len() >= WAL_READ_STRETCHES_MAX;
-                if stretches.last_mut().is_some_and(|stretch| stretch.extend(slot, index, place)) {
-                    read += stretches.last().map_or(0, |stretch| stretch.len - before);
-                } else if full {
-                    break;
-                } else {
-                    read += place.record_bytes();
-                    stretches.push(Stretch::of(self.next, slot, index, place));
+                let gap = stretches.last().and_then(|stretch| stretch.gap_before(place));
+                let read_along = gap.filter(|gap| *gap <= WAL_READ_GAP_BYTES);
+                let new_pieces = usize::from(read_along.is_none());
+                let new_bytes = read_along.unwrap_or(0) as usize + place.record_bytes();
+                let Some(left) = pieces_left.checked_sub(new_pieces) else { break };
+                pieces_left = left;
+                read += new_bytes;
+                match stretches.last_mut().filter(|it| read_along.is_some() || gap.is_some() && it.has_small_pieces()) {
+                    Some(stretch) => {
+                        stretch.len = stretch.span(place).end;
+                        stretch.wanted.push((slot, index, place));
+                        stretch.pieces += new_pieces;
+                        stretch.piece_bytes += new_bytes;
+                    }
+                    None => stretches.push(Stretch::of(self.next, slot, index, place)),
                 }
             }
             slots.push(entry);
@@ -236,18 +259,20 @@ impl Reader {
     ) -> Result<Option<Vec<Entry>>, JournalError> {
         let job = self.jobs.get_mut(&stretch.job).expect("a stretch belongs to a job");
         job.verified &= verified;
-        for &(slot, index, place) in &stretch.wanted {
+        let check = stretch.check();
+        let has_other_bytes = !check.is_scattered();
+        for (&(slot, index, place), span) in stretch.wanted.iter().zip(check.places()) {
             if let Some(sound) = self.substitutes.get(&(place.segment, place.offset)) {
                 job.slots[slot] = Some(sound.clone());
                 continue;
             }
-            let mut span = data.slice_ref(data.get(stretch.span(place)).unwrap_or_default());
+            let mut span = data.slice_ref(data.get(span).unwrap_or_default());
             let Some(mut entry) = take_entry(&mut span, stretch.segment, (job.group, index), verified) else {
                 job.damaged = job.damaged.filter(|(lowest, _)| *lowest < index).or(Some((index, place)));
                 break;
             };
             // A small entry is copied, so that it does not hold the whole stretch in memory.
-            if entry.data.len() <= COPY_BYTES_MAX {
+            if has_other_bytes && entry.data.len() <= COPY_BYTES_MAX {
                 entry.data = Bytes::copy_from_slice(&entry.data);
             }
             job.slots[slot] = Some(entry);

@@ -10,7 +10,7 @@
 //! - Entries at or below a checkpoint cannot be appended again. Their group needs another checkpoint that keeps less behind
 //!   it ([`crate::Journal::wants_checkpoint`]). Until then nothing moves.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, BinaryHeap};
 
 use base::simulation::{Mark, mark};
 use base::{GroupId, Millis, Mono, limits};
@@ -18,6 +18,7 @@ use wire::Entry;
 
 use crate::framing::{BLOCK_BYTES, FRAME_HEAD_BYTES};
 use crate::index::Place;
+use crate::limits::LARGE_LOGS_MAX;
 use crate::table::{Group, Table};
 
 /// At most this part of a segment is written again to free one.
@@ -103,8 +104,8 @@ pub(crate) struct Relocation {
     credit: u64,
     step: Step,
     looked: Option<Looked>,
-    /// The largest of the logs that begin in the oldest segment, if they are too large to move.
-    pub large: Option<GroupId>,
+    /// The largest of the logs that begin in the oldest segment, until the rest is small enough to move.
+    pub large: Vec<GroupId>,
     /// Groups that need the oldest segment for what they keep behind their checkpoints.
     blocked: Vec<GroupId>,
     /// Since when that segment is the oldest, or when they last had a checkpoint.
@@ -124,12 +125,12 @@ impl Relocation {
     }
 
     /// See [`crate::Journal::move_log`].
-    pub(crate) fn move_large(&mut self, table: &Table, segment_bytes: u64) {
-        let large = self.large.and_then(|id| Some((id, table.get(id)?)));
-        let Some((id, group)) = large.filter(|(_, group)| can_move(group)) else { return };
+    pub(crate) fn move_large(&mut self, id: GroupId, table: &Table, segment_bytes: u64) {
+        let Some(group) = table.get(id).filter(|group| self.large.contains(&id) && can_move(group)) else { return };
         let (bytes, bytes_max) = (group.log.bytes() as u64, segment_bytes / 4 * 3);
         if let Some(credit) = self.credit.checked_sub(3 * bytes).filter(|_| bytes <= bytes_max) {
-            (self.credit, self.large) = (credit, None);
+            self.credit = credit;
+            self.large.clear();
             self.frame_max = usize::try_from(bytes_max).unwrap_or(usize::MAX);
             self.step = Step::Read(vec![MovingLog::of(id, group)]);
         }
@@ -149,9 +150,10 @@ impl Relocation {
 
     /// A group has a new checkpoint.
     pub(crate) fn checkpointed(&mut self, group: GroupId, now: Mono) {
-        if self.large == Some(group) {
+        if self.large.contains(&group) {
             // Its few new entries are not worth a file: whose log is the largest now shows at the next look.
-            (self.large, self.looked) = (None, None);
+            self.large.retain(|large| *large != group);
+            self.looked = None;
         }
         if self.blocked.contains(&group) {
             self.blocked_since = now;
@@ -170,7 +172,7 @@ impl Relocation {
             self.blocked_since = now;
         }
         self.looked = Some(looked);
-        self.large = None;
+        self.large.clear();
         self.blocked.clear();
         if oldest >= current {
             return;
@@ -182,9 +184,7 @@ impl Relocation {
         self.blocked = blocked.into_iter().map(|(id, _)| id).collect();
         if sizes().any(|bytes| bytes > self.frame_max) || sizes().sum::<usize>() > self.bytes_max {
             mark(Mark::LogTooLargeToMove);
-            // `__meta` has no archive, so it comes last.
-            let largest = movable.iter().max_by_key(|(id, group)| (*id != GroupId::META, group.log.bytes()));
-            self.large = largest.map(|(id, _)| *id);
+            self.large = self.largest(&movable);
             return self.blocked.clear();
         }
         let (mut logs, mut room) = (Vec::new(), self.frame_max);
@@ -197,6 +197,22 @@ impl Relocation {
         if !logs.is_empty() {
             self.step = Step::Read(logs);
         }
+    }
+
+    fn largest(&self, logs: &[(GroupId, &Group)]) -> Vec<GroupId> {
+        // `__meta` has no archive, so it comes last.
+        let mut logs: BinaryHeap<_> =
+            logs.iter().map(|(id, group)| (*id != GroupId::META, group.log.bytes(), *id)).collect();
+        let mut left: usize = logs.iter().map(|(_, bytes, _)| bytes).sum();
+        let mut largest = Vec::new();
+        while let Some((_, bytes, id)) = logs.pop()
+            && largest.len() < LARGE_LOGS_MAX
+            && (largest.is_empty() || bytes > self.frame_max || left > self.bytes_max)
+        {
+            left -= bytes;
+            largest.push(id);
+        }
+        largest
     }
 
     /// The next entries to be read, if none are being read: group, first and last.

@@ -10,7 +10,7 @@ use wire::journal::CheckpointPosition;
 
 use crate::api::{Checkpoint, DiskDone, DiskOpKind, FileId, JournalConfig, JournalError, Output, Verified, WriteBatch};
 use crate::duplicator::Duplicator;
-use crate::files::{CheckpointFiles, checksums};
+use crate::files::{Amendment, CheckpointFiles, checksums};
 use crate::io::{Io, Purpose};
 use crate::pool::Pool;
 use crate::queue::{CheckpointDraft, Item, Queue, WriteBatchDraft};
@@ -130,7 +130,8 @@ impl Running {
         let (first_index, anew) = self.views.checkpoint(&checkpoint, (bytes, crc), order);
         let barrier = anew || checkpoint.hard_state.is_some();
         let Checkpoint { meta, state, hard_state, .. } = checkpoint;
-        let position = CheckpointPosition { replica, meta, bytes, crc, install: anew, first_index, hard_state };
+        let position =
+            CheckpointPosition { replica, meta, bytes, crc, install: anew, first_index, hard_state, amends: None };
         let draft = CheckpointDraft { group, position, chunks, ready: !writes, barrier };
         self.queue.push(Item::Checkpoint(draft));
         if writes {
@@ -138,6 +139,33 @@ impl Running {
         } else {
             self.files.share(group, index);
         }
+        self.advance(io);
+    }
+
+    pub(crate) fn amend_checkpoint(&mut self, checkpoint: Checkpoint, io: &mut Io) {
+        let Checkpoint { group, replica, .. } = checkpoint;
+        let stored = self.table.get(group).expect("the previous checkpoint is durable");
+        assert!(
+            !checkpoint.install && checkpoint.hard_state.is_none() && checkpoint.meta.index > stored.checkpoint.index,
+            "group {group}: an amendment continues its checkpoint"
+        );
+        let Amendment { offset, blocks, crc, chunks } = Amendment::of(stored, &checkpoint.state);
+        let bytes = offset + blocks.len() as u64;
+        let order = self.queue.next_order();
+        let (first_index, install) = self.views.checkpoint(&checkpoint, (bytes, crc), order);
+        let amends = Some(stored.file_index());
+        let position = CheckpointPosition {
+            replica,
+            meta: checkpoint.meta,
+            bytes,
+            crc,
+            install,
+            first_index,
+            hard_state: None,
+            amends,
+        };
+        self.queue.push(Item::Checkpoint(CheckpointDraft { group, position, chunks, ready: false, barrier: false }));
+        self.files.append(order, group, (stored.file_index(), blocks), offset);
         self.advance(io);
     }
 
@@ -185,9 +213,9 @@ impl Running {
         self.verifier = Some(verifier);
     }
 
-    pub(crate) fn move_log(&mut self) {
+    pub(crate) fn move_log(&mut self, group: GroupId) {
         if self.pool.has_spare() {
-            self.relocation.move_large(&self.table, self.pool.segment_bytes);
+            self.relocation.move_large(group, &self.table, self.pool.segment_bytes);
         }
     }
 
@@ -233,9 +261,7 @@ impl Running {
         self.advance(io);
         self.pool.drop_spares(self.writer.is_idle(SPARES_POOLED_FOR, io.now), io.now);
         self.writer.write_mark(&self.table, io);
-        if self.pool.slack() > 0 && !io.is_full() {
-            self.duplicator.begin(&self.table, &mut self.files, io);
-        }
+        self.duplicator.has_turn = true;
         self.advance(io);
     }
 
@@ -263,8 +289,8 @@ impl Running {
             Purpose::Witness => self.witness.done(),
             Purpose::SpareCreate(spare) => self.pool.created(spare),
             Purpose::SpareRecycle(spare) => self.pool.recycled(spare, io),
-            Purpose::CheckpointFile => {
-                if let Some(order) = self.files.step_done(io) {
+            Purpose::CheckpointFile(order) => {
+                if self.files.step_done(order, io) {
                     self.queue.ready(order);
                     if planted(Plant::OldCheckpointRemovedEarly)
                         && let Some(Item::Checkpoint(draft)) = self.queue.get_mut(order)
@@ -339,6 +365,9 @@ impl Running {
         }
         self.change_segments(io);
         self.pool.advance(io);
+        if self.pool.slack() > 0 && !io.is_full() {
+            self.duplicator.begin(&self.table, &mut self.files, io);
+        }
         // A checkpoint file without a log would look like a log that was lost.
         if self.writer.has_segment() {
             self.files.advance(io);
@@ -415,17 +444,18 @@ impl Running {
             chunks.clone_from(&stored.checkpoint_chunks);
         }
         let has_file = position.bytes > 0;
+        let amended = position.amends.and(self.table.get(group)).map(|stored| stored.checkpoint_bytes);
         let old = self.table.checkpoint(group, position, chunks);
         let old = old.expect("what is queued was checked against the view, which runs ahead of the table");
         old.into_iter().for_each(|file| self.files.doom(file));
         if has_file {
-            self.duplicator.request(group);
+            self.duplicator.on_checkpoint(group, amended);
         }
         self.views.checkpoint_durable(group, order, first);
-        let archived = self.relocation.large == Some(group);
+        let archived = self.relocation.large == [group];
         self.relocation.checkpointed(group, io.now);
         if archived {
-            // With many partitions, one for each tick would be too few.
+            // The archiver should not have to wait for the next tick.
             self.relocation.choose(&self.table, self.writer.sequence(), io.now);
         }
         io.output(Output::CheckpointDone { group, index });

@@ -22,6 +22,8 @@ pub(crate) struct Group {
     pub checkpoint: SnapshotMeta,
     pub checkpoint_bytes: u64,
     pub checkpoint_crc: u32,
+    /// See [`CheckpointPosition::amends`].
+    checkpoint_amends: Option<u64>,
     /// CRC-32C of each [`base::limits::CHECKPOINT_CHUNK_BYTES`] of the checkpoint, so that a part can be verified.
     pub checkpoint_chunks: Vec<u32>,
     pub log: Log,
@@ -36,6 +38,7 @@ impl Group {
             checkpoint: self.checkpoint.clone(),
             checkpoint_bytes: self.checkpoint_bytes,
             checkpoint_crc: self.checkpoint_crc,
+            checkpoint_amends: self.checkpoint_amends,
             first_index: self.log.first(),
             last_index: self.log.next() - 1,
         }
@@ -43,7 +46,11 @@ impl Group {
 
     /// The checkpoint's file, if it has one.
     pub(crate) fn file(&self, group: GroupId) -> Option<FileId> {
-        (self.checkpoint_bytes > 0).then_some(FileId::Checkpoint { group, index: self.checkpoint.index })
+        (self.checkpoint_bytes > 0).then_some(FileId::Checkpoint { group, index: self.file_index() })
+    }
+
+    pub(crate) fn file_index(&self) -> u64 {
+        self.checkpoint_amends.unwrap_or(self.checkpoint.index)
     }
 
     /// As recovery reports it.
@@ -180,6 +187,9 @@ impl Table {
         let next = position.meta.index + 1;
         let before = self.groups.get(&id).and_then(|group| group.file(id));
         let same = self.groups.get_mut(&id).filter(|group| group.replica == position.replica);
+        // A second checkpoint at one index shares the file of the first.
+        let repeated = same.as_ref().filter(|group| group.checkpoint.index == position.meta.index);
+        let amends = repeated.map_or(position.amends, |group| group.checkpoint_amends);
         match same {
             Some(group) if !position.install => {
                 if position.meta.index < group.checkpoint.index || group.log.next() < next {
@@ -191,6 +201,7 @@ impl Table {
                 group.checkpoint = position.meta;
                 group.checkpoint_bytes = position.bytes;
                 group.checkpoint_crc = position.crc;
+                group.checkpoint_amends = amends;
                 group.checkpoint_chunks = chunks;
                 let after = group.log.oldest_segment();
                 self.move_log_start(oldest, after);
@@ -202,6 +213,7 @@ impl Table {
                     checkpoint: position.meta,
                     checkpoint_bytes: position.bytes,
                     checkpoint_crc: position.crc,
+                    checkpoint_amends: amends,
                     checkpoint_chunks: chunks,
                     log: Log::empty(next, next),
                 };
@@ -225,6 +237,7 @@ impl Table {
             checkpoint: state.checkpoint,
             checkpoint_bytes: state.checkpoint_bytes,
             checkpoint_crc: state.checkpoint_crc,
+            checkpoint_amends: state.checkpoint_amends,
             checkpoint_chunks: Vec::new(),
             log: Log::empty(state.first_index, state.last_index.saturating_add(1)),
         };

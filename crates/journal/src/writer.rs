@@ -5,22 +5,22 @@
 //! a segment's header knows that everything before it was durable, and at most [`limits::ROUNDS_IN_FLIGHT_MAX`] writes
 //! at the end of the last segment can be torn.
 
+mod filler;
+
 use std::collections::VecDeque;
 use std::ops::Range;
 
 use base::simulation::{Mark, Plant, mark, mark_if, planted};
 use base::{GroupId, Millis, Mono, ReplicaId, limits};
-use bytes::Bytes;
 use wire::{Entry, HardState};
 
+use self::filler::FrameFiller;
 use crate::api::{DiskOpKind, FileId, JournalError};
-use crate::framing::{
-    About, BLOCK_BYTES, FRAME_HEAD_BYTES, Frame, FrameBuilder, Kind, RECORD_HEAD_BYTES, padded, zero_block,
-};
+use crate::framing::{About, BLOCK_BYTES, Frame, FrameBuilder, Kind, padded, zero_block};
 use crate::index::Place;
 use crate::io::{Io, Purpose};
 use crate::limits::WAL_UNZEROED_FRAME_BYTES_MIN;
-use crate::queue::{CheckpointDraft, Draft, Item, Queue};
+use crate::queue::{CheckpointDraft, Queue};
 use crate::relocation::{self, MovingLog};
 use crate::segment::Header;
 use crate::table::Table;
@@ -362,20 +362,15 @@ impl Writer {
         if queue.is_empty() || waits || !self.may_write() {
             return false;
         }
-        let mut filler = FrameFiller {
-            builder: FrameBuilder::new(open.sequence, self.next_lsn),
-            effects: Vec::new(),
-            open,
-            room: usize::try_from(open.bytes - open.offset).unwrap_or(usize::MAX),
-        };
+        let mut filler = FrameFiller::new(open, self.next_lsn);
         if !filler.fill(queue) {
             self.segment = Segment::Closed;
             return false;
         }
-        if filler.effects.is_empty() {
+        let (builder, effects) = filler.finish();
+        if effects.is_empty() {
             return false;
         }
-        let FrameFiller { builder, effects, .. } = filler;
         self.write(builder, effects, open, table, io);
         true
     }
@@ -525,105 +520,5 @@ impl Writer {
             effects.extend(frame.effects);
         }
         effects
-    }
-}
-
-/// A frame being filled from the queue.
-struct FrameFiller {
-    builder: FrameBuilder,
-    effects: Vec<Effect>,
-    open: Open,
-    /// Bytes left in the segment.
-    room: usize,
-}
-
-impl FrameFiller {
-    /// Takes what fits. `false`: the next thing needs a new segment.
-    fn fill(&mut self, queue: &mut Queue) -> bool {
-        while let Some(order) = queue.next_writable() {
-            let item = queue.get_mut(order).expect("it was just found");
-            let taken = match item {
-                Item::WriteBatch(write_batch) if self.fits(write_batch.bytes()) => {
-                    let all = write_batch.take_part(usize::MAX);
-                    self.push_all(all);
-                    true
-                }
-                Item::WriteBatch(_) if !self.is_empty() => return true,
-                Item::WriteBatch(write_batch) => {
-                    let whole = FRAME_HEAD_BYTES + write_batch.bytes() <= limits::ROUND_BYTES_MAX;
-                    let front = write_batch.front_bytes();
-                    let max = limits::ROUND_BYTES_MAX.max(FRAME_HEAD_BYTES + front).min(self.room);
-                    let part = match max.checked_sub(FRAME_HEAD_BYTES) {
-                        Some(room) if !whole || self.open.fresh => write_batch.take_part(room),
-                        _ => Vec::new(),
-                    };
-                    let nothing = part.is_empty();
-                    assert!(!(nothing && self.open.fresh), "an entry of {front} bytes does not fit into a segment");
-                    mark_if(Mark::RoundCutInTwo, || !nothing);
-                    self.push_all(part);
-                    return !nothing;
-                }
-                Item::Checkpoint(draft) => {
-                    let payload = wire::encode(&draft.position);
-                    let meta = &draft.position.meta;
-                    let about =
-                        About { kind: Kind::Checkpoint, group: draft.group, index: meta.index, term: meta.term };
-                    self.push_record(about, &payload)
-                }
-                Item::Remove(group) => {
-                    let about = About { kind: Kind::Removed, group: *group, index: 0, term: 0 };
-                    self.push_record(about, &Bytes::new())
-                }
-            };
-            if !taken {
-                let full = self.is_empty();
-                assert!(!(full && self.open.fresh), "a checkpoint's position does not fit into a segment");
-                return !full;
-            }
-            match queue.take(order).expect("it was just there") {
-                Item::WriteBatch(write_batch) => self.effects.push(Effect::WriteBatch(write_batch.number)),
-                Item::Checkpoint(draft) => self.effects.push(Effect::Checkpoint { order, draft }),
-                Item::Remove(group) => self.effects.push(Effect::Removed { order, group }),
-            }
-        }
-        true
-    }
-
-    /// A write batch without records adds nothing to the builder, but the frame has to be written to report that write
-    /// batch.
-    fn is_empty(&self) -> bool {
-        self.builder.is_empty() && self.effects.is_empty()
-    }
-
-    fn fits(&self, bytes: usize) -> bool {
-        self.builder.bytes() + bytes <= limits::ROUND_BYTES_MAX.min(self.room)
-    }
-
-    fn push_record(&mut self, about: About, payload: &Bytes) -> bool {
-        let fits = self.fits(RECORD_HEAD_BYTES + payload.len());
-        if fits {
-            self.builder.push(about, payload);
-        }
-        fits
-    }
-
-    fn push_all(&mut self, drafts: Vec<Draft>) {
-        for draft in drafts {
-            match draft {
-                Draft::HardState { group, hard_state } => {
-                    let (index, term) = (hard_state.commit, hard_state.term);
-                    let about = About { kind: Kind::HardState, group, index, term };
-                    self.builder.push(about, &wire::encode(&hard_state));
-                    self.effects.push(Effect::HardState { group, hard_state });
-                }
-                Draft::Entry { group, entry, ordinal } => {
-                    let (index, term) = (entry.index, entry.term);
-                    let about = About { kind: Kind::Entry(entry.kind), group, index, term };
-                    let at = self.builder.push(about, &entry.data);
-                    let place = self.open.place(at, entry.data.len());
-                    self.effects.push(Effect::Entry { group, index, term, place, ordinal });
-                }
-            }
-        }
     }
 }

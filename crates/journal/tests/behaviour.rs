@@ -13,7 +13,7 @@ fn at(index: u64) -> SnapshotMeta {
     SnapshotMeta { index, term: 1, ..SnapshotMeta::default() }
 }
 
-fn checkpoint(group: u64, index: u64, state: &[u8], install: bool) -> Checkpoint {
+pub fn checkpoint(group: u64, index: u64, state: &[u8], install: bool) -> Checkpoint {
     Checkpoint {
         meta: at(index),
         state: Bytes::copy_from_slice(state),
@@ -24,7 +24,7 @@ fn checkpoint(group: u64, index: u64, state: &[u8], install: bool) -> Checkpoint
     }
 }
 
-fn run_of(first: u64, last: u64, bytes: usize) -> Vec<Entry> {
+pub fn run_of(first: u64, last: u64, bytes: usize) -> Vec<Entry> {
     (first..=last).map(|index| entry(index, 1, &vec![index as u8; bytes])).collect()
 }
 
@@ -578,7 +578,7 @@ fn an_append_to_nothing_is_a_programmers_error() {
 /// Lets time pass while nothing can be archived.
 fn move_large_logs(host: &mut Host, ticks: usize) {
     for _ in 0..ticks {
-        host.journal.move_log();
+        host.move_largest_log();
         host.tick(50);
         host.settle();
     }

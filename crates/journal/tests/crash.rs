@@ -134,7 +134,7 @@ impl World {
             36..42 => self.read(),
             42..52 => {
                 let ms = self.random.between(10, 60);
-                self.host.journal.move_log();
+                self.host.move_largest_log();
                 self.host.tick(ms);
             }
             _ => drop(self.host.step()),

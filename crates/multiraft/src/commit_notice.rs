@@ -14,7 +14,10 @@ impl Group {
     /// Whether this replica leads, and has committed more than it has told all others.
     pub(crate) fn owes_commit_notice(&self) -> bool {
         let raft = &self.raw.raft;
-        raft.state == StateRole::Leader && !raft.should_bcast_commit() && raft.raft_log.committed > self.announced
+        raft.state == StateRole::Leader
+            && !raft.should_bcast_commit()
+            && raft.raft_log.committed > self.announced
+            && raft.prs().iter().len() > 1
     }
 
     /// Returns whether there is something to send.

@@ -35,7 +35,6 @@ mod signals;
 mod sql;
 mod start;
 mod stdin;
-#[cfg(target_env = "gnu")]
 mod sys;
 mod terminal;
 mod vm_state;
@@ -51,6 +50,7 @@ use crate::requests::REGISTRY;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    sys::return_free_memory_sooner();
     #[cfg(target_env = "gnu")]
     if cfg!(target_feature = "crt-static") {
         sys::use_built_in_name_services();

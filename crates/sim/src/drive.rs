@@ -6,7 +6,7 @@ mod show;
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::simulation::Mark;
-use base::{GroupId, ReplicaId, hash64};
+use base::{GroupId, ReplicaId};
 use bytes::Bytes;
 use compute::{GUEST_SHUTDOWN, VmReport, VmReportEvent};
 use engine::{Effect, Event, Work};
@@ -15,7 +15,7 @@ use metadata::{Command, Metadata};
 use multiraft::Role;
 use wire::{Channel, Entry, EntryKind, PeerFrame, PeerMessage};
 
-use self::show::{digest, show_effect, show_event, show_role};
+use self::show::{show_effect, show_event, show_role};
 use crate::check::{Held, Seen};
 use crate::command_names;
 use crate::config::Fault;

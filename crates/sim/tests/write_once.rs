@@ -86,8 +86,22 @@ fn busy_partitions_are_written_once_and_not_read_back() {
 }
 
 #[test]
+fn small_batches_of_many_partitions_are_mostly_indexed_under_heavy_load() {
+    let mut node = with_topic(128, &[]);
+    produce(&mut node, 60);
+    let ops = produce(&mut node, 120);
+    let bytes = |op: &DiskOpKind| match op {
+        DiskOpKind::Write { file: FileId::ArchiveTemporary { .. }, data, .. } => data.iter().map(Bytes::len).sum(),
+        _ => 0,
+    };
+    let archived: usize = ops.iter().map(bytes).sum();
+    // Copies would be more than all records. With such small ones, the indexes and states weigh much.
+    assert!((1..120 * ROUND_BYTES / 2).contains(&archived), "{archived} bytes");
+}
+
+#[test]
 fn scattered_partitions_and_compacted_topics_are_copied() {
-    for mut node in [with_topic(128, &[]), with_topic(1, &[("cleanup.policy", "compact")])] {
+    for mut node in [with_topic(300, &[]), with_topic(1, &[("cleanup.policy", "compact")])] {
         let ops = produce(&mut node, 60);
         assert!(!ops.iter().any(|op| matches!(op, DiskOpKind::Link { .. })));
         assert!(written_per_byte(&ops, 60) > 1.5);

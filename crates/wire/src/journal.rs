@@ -28,6 +28,9 @@ pub struct ReplicaState {
     /// Last index of the log.
     #[n(6)]
     pub last_index: u64,
+    /// See [`CheckpointPosition::amends`].
+    #[n(7)]
+    pub checkpoint_amends: Option<u64>,
 }
 
 /// A checkpoint came into force.
@@ -53,4 +56,7 @@ pub struct CheckpointPosition {
     /// In force from the same moment, if it changed.
     #[n(6)]
     pub hard_state: Option<HardState>,
+    /// The index of the earlier checkpoint whose file it has made longer. Since cluster version 5.
+    #[n(7)]
+    pub amends: Option<u64>,
 }

@@ -258,6 +258,7 @@ fn payloads_of_the_journal() {
     let hard_state = HardState { term: 3, vote: ReplicaId(2), commit: 8 };
     fixtures.value(V1, "HardState", &hard_state);
     let replica = ReplicaState {
+        checkpoint_amends: None,
         replica: ReplicaId(2),
         hard_state,
         checkpoint: snapshot_meta(),
@@ -268,6 +269,7 @@ fn payloads_of_the_journal() {
     };
     fixtures.value(V1, "ReplicaState", &replica);
     let position = CheckpointPosition {
+        amends: None,
         replica: ReplicaId(2),
         meta: snapshot_meta(),
         bytes: 5,
@@ -277,6 +279,12 @@ fn payloads_of_the_journal() {
         hard_state: Some(hard_state),
     };
     fixtures.value(V1, "CheckpointPosition", &position);
+    fixtures.value(ClusterVersion::V5, "AmendedReplicaState", &ReplicaState { checkpoint_amends: Some(3), ..replica });
+    fixtures.value(
+        ClusterVersion::V5,
+        "AmendedCheckpointPosition",
+        &CheckpointPosition { amends: Some(3), ..position },
+    );
     let ops = [MembershipOp::AddVoter, MembershipOp::AddLearner, MembershipOp::Remove];
     let steps = ops.map(|op| MembershipStep { op, replica: ReplicaId(4) }).to_vec();
     fixtures.value(V1, "MembershipChange", &MembershipChange { steps, basis: 9 });

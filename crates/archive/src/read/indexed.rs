@@ -1,11 +1,11 @@
 //! The entries of an indexed file lie in pinned WAL segments, among those of other groups. This module reads them, and
-//! combines slots that lie close together into one disk read.
+//! combines slots that are small or lie close together into one disk read.
 
 use std::ops::Range;
 
 use base::simulation::{Mark, mark};
 use bytes::Bytes;
-use journal::limits::WAL_READ_GAP_BYTES;
+use journal::limits::{WAL_READ_GAP_BYTES, WAL_SCATTERED_PIECE_BYTES};
 use journal::{DiskOpKind, Extent, FileId, segment_check, take_entry};
 use stream::Seek;
 use wire::Entry;
@@ -39,20 +39,23 @@ impl Reading {
         slot.index <= self.range.high && self.progress.bytes + planned + slot.at.bytes as usize <= self.range.bytes_max
     }
 
-    /// The read of the next slot, and of those that lie close behind it.
+    /// The read of the next slot, and of those behind it that can be read along.
     pub(super) fn next_stretch(&mut self, slots: &[Slot<Extent>]) -> DiskOpKind {
         mark(Mark::KeptSegmentRead);
         let first = if self.progress.stretch.is_empty() { self.begin(slots) } else { self.progress.stretch.end };
         let (segment, mut bytes) = (slots[first].at.segment, slots[first].at.range());
         let (mut end, mut planned) = (first + 1, slots[first].at.bytes as usize);
+        let mut pieces = 1;
         while let Some(slot) = slots.get(end)
             && slot.at.segment == segment
-            && slot.at.range().start - bytes.end <= WAL_READ_GAP_BYTES
+            && let is_far = slot.at.range().start - bytes.end > WAL_READ_GAP_BYTES
+            && (!is_far || planned < pieces * WAL_SCATTERED_PIECE_BYTES)
             && self.has_room_for(slot, planned)
         {
             bytes.end = slot.at.range().end;
             planned += slot.at.bytes as usize;
             end += 1;
+            pieces += usize::from(is_far);
         }
         self.progress.stretch = first..end;
         let check = segment_check(segment, spans(&slots[first..end]).collect());
@@ -67,7 +70,8 @@ impl Reading {
     /// Takes what was read. `None`: more is needed.
     pub(super) fn take_stretch(&mut self, slots: &[Slot<Extent>], data: &Bytes) -> Result<Option<Vec<Entry>>, Damage> {
         let stretch = self.progress.stretch.clone();
-        for (at, span) in stretch.clone().zip(spans(&slots[stretch.clone()])) {
+        let check = segment_check(slots[stretch.start].at.segment, spans(&slots[stretch.clone()]).collect());
+        for (at, span) in stretch.clone().zip(check.places()) {
             let next = slots.get(at + 1).map_or(self.archive_file.next_offset, |next| next.base_offset);
             match self.take_slot(&slots[at], next, data.slice_ref(data.get(span).unwrap_or_default())) {
                 Ok(true) => {}

@@ -33,10 +33,10 @@ pub fn indexed() -> (Host, Vec<ArchiveFile>) {
         let extents = (first..=last).map(|index| log.journal.extent(GROUP, index).expect("it is durable")).collect();
         host.archive.begin_indexed(GROUP, REPLICA, (first, offset_of(&entry(first))), state(), extents);
         for entry in entries(first, last) {
-            assert_eq!(host.run(), [Output::Written]);
-            host.archive.add_outlines(&[Outline::of(&entry)]);
+            assert_eq!(host.run(), [Output::Written(GROUP)]);
+            host.archive.add_outlines(GROUP, &[Outline::of(&entry)]);
         }
-        assert!(matches!(&host.run()[..], [Output::Stored(file)] if file.bytes < 1_000));
+        assert!(matches!(&host.run()[..], [Output::Stored(GROUP, file)] if file.bytes < 1_000));
     }
     let archive_files = host.archive.files(GROUP).to_vec();
     assert_eq!(archive_files[1].shares().iter().map(|share| share.segment).collect::<Vec<_>>(), [1, 2]);

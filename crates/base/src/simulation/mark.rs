@@ -212,6 +212,12 @@ super::table! {
             "The disk was full, and a segment of the archive was given up.",
         ArchivingReplicaRemoved "archiving-replica-removed"
             "A replica was removed while its entries moved to the archive.",
+        ArchivingInParallel "archiving-in-parallel"
+            "The archiver began a job beside that of another partition.",
+        CheckpointAmended "checkpoint-amended"
+            "A partition's checkpoint was appended to the previous one.",
+        AmendmentLoaded "amendment-loaded"
+            "A partition began from a checkpoint with amendments.",
         EntriesIndexed "entries-indexed"
             "Entries moved to the archive without being copied.",
         KeptSegmentRead "kept-segment-read"

@@ -63,6 +63,8 @@ super::table! {
             "A checkpoint is deleted before the position of the next one is on disk.",
         ArchiveLosesEntry "archive-loses-entry"
             "An entry is missing in a segment of the archive.",
+        AmendmentNotSynced "amendment-not-synced"
+            "The log records an amendment to a checkpoint before that is synced.",
         ArchiveNotSynced "archive-not-synced"
             "The log forgets entries before their segment in the archive is synced.",
         KeptSegmentRecycled "kept-segment-recycled"

@@ -22,16 +22,20 @@ use multiraft::GroupStatus;
 use transfers::Transfers;
 
 use super::membership::{caught_up, is_settled};
-use crate::limits::PREFERRED_LEADER_AFTER;
+use crate::limits::{LEADERSHIPS_RETURNING_MAX, PREFERRED_LEADER_AFTER};
 use crate::view::{Action, View};
 
 /// Between two looks at the groups this node leads.
 const INTERVAL: Millis = Millis(250);
+/// While no leadership is on its way home, that time is added again for so many groups.
+const GROUPS_PER_INTERVAL: usize = 1_000;
 
 /// What is on its way home, and what came of it before.
 #[derive(Debug, Default)]
 pub(crate) struct Balance {
     looked: Option<Mono>,
+    /// So many looks leave out the search for groups that can go home.
+    skipped_looks: usize,
     transfers: Transfers,
     backoff: Backoff,
 }
@@ -53,8 +57,16 @@ impl Balance {
         self.transfers.look(now, |group| view.groups.get(&group).is_some_and(|replica| replica.active));
         self.backoff.look(now, |node| view.peers.heard_for(node, now));
         self.backoff.forget_others(|node| view.metadata.nodes.contains_key(&node));
+        if let Some(left) = self.skipped_looks.checked_sub(1) {
+            self.skipped_looks = left;
+            return Vec::new();
+        }
+        let strays = self.strays(view);
+        if strays.is_empty() && self.transfers.room() == LEADERSHIPS_RETURNING_MAX {
+            self.skipped_looks = view.groups.len() / GROUPS_PER_INTERVAL;
+        }
         let mut actions = Vec::new();
-        for Stray { group, home } in self.strays(view) {
+        for Stray { group, home } in strays {
             mark(Mark::LeadershipReturned);
             self.transfers.begin(group, now);
             self.backoff.returned(home.node, now);

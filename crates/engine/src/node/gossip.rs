@@ -69,7 +69,7 @@ impl NodeCore {
             group: *group,
             term: replica.term,
             replica: replica.replica,
-            rests: self.replicas.raft.rests(*group).then_some(true),
+            rests: None,
         };
         let mut leaders: Vec<_> = self.replicas.groups.iter().filter(|(_, g)| g.active).map(claim).collect();
         // Followers of a group at rest wait for its turn as they would for a heartbeat.
@@ -86,6 +86,9 @@ impl NodeCore {
             leaders.rotate_left(start);
             leaders.truncate(named);
             self.gossip.through = leaders.last().map_or(GroupId(0), |claim| claim.group);
+        }
+        for claim in &mut leaders {
+            claim.rests = self.replicas.raft.rests(claim.group).then_some(true);
         }
         if self.is_first() {
             self.tell_peers(leaders);

@@ -122,24 +122,33 @@ impl<'a> SyncJournal<'a> {
     }
 
     fn with_archive(mut self, files: Vec<(FileId, u64)>) -> Result<SyncJournal<'a>, OfflineError> {
+        let sizes = BTreeMap::from_iter(files.iter().copied());
         self.archive.start(files, |_, _| true);
         for at in 0..self.groups.len() {
-            self.find_archive(at)?;
+            self.find_archive(at, &sizes)?;
         }
         Ok(self)
     }
 
     /// Partitions with a checkpoint have their older entries in the archive: it is shown as a part of the log.
-    fn find_archive(&mut self, at: usize) -> Result<(), OfflineError> {
-        let found = self.groups[at].clone();
+    fn find_archive(&mut self, at: usize, sizes: &BTreeMap<FileId, u64>) -> Result<(), OfflineError> {
+        let mut found = self.groups[at].clone();
         if found.group == GroupId::META || found.group.is_volume() || found.checkpoint_bytes == 0 {
             return Ok(());
         }
         let state = self.read_checkpoint(found.group, found.checkpoint_bytes)?;
+        let exists = |file: &archive::ArchiveFile| {
+            !self.has_lost_wal || sizes.get(&file.file(found.group, found.replica)) == Some(&file.bytes)
+        };
         let (archived, segments) =
-            Archived::read(&state.into()).map_err(|why| OfflineError::group(found.group, why))?;
+            Archived::read_remains(&state, exists).map_err(|why| OfflineError::group(found.group, why))?;
         if let Some((reason, _)) = self.archive.adopt(found.group, found.replica, segments).pop() {
             return Err(OfflineError::group(found.group, reason));
+        }
+        if self.has_lost_wal {
+            // The file's name has the index before any amendments.
+            found.last_index = archived.meta.index;
+            found.hard_state.commit = archived.meta.index;
         }
         let checkpoint = archived.origin.meta.clone();
         self.groups[at] = RecoveredGroup { checkpoint_bytes: 0, checkpoint, ..archived.join(&found) };

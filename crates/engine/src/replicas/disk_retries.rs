@@ -56,8 +56,15 @@ impl Watched {
         else {
             return None;
         };
-        let offset = offset + data.len() as u64;
-        let len = (len - data.len()).min((BLOCK_BYTES - offset % BLOCK_BYTES) as usize);
+        let unread = match &self.kind {
+            DiskOpKind::ReadRecords { check, .. } if check.is_scattered() => {
+                let (span, place) = check.spans.iter().zip(check.places()).find(|(_, place)| place.end > data.len())?;
+                span.start + data.len() - place.start..span.end
+            }
+            _ => data.len()..len,
+        };
+        let offset = offset + unread.start as u64;
+        let len = unread.len().min((BLOCK_BYTES - offset % BLOCK_BYTES) as usize);
         (len > 0).then_some((DiskOpKind::Read { file, offset, len }, len))
     }
 
@@ -215,5 +222,22 @@ mod tests {
         assert_eq!(run(OF_ARCHIVE, READ, |_, _| Some(eio())), Err(eio()));
         let missing = DiskError::Io("no such file".into());
         assert_eq!(run(OF_ARCHIVE, READ, |attempt, _| (attempt < 9).then(|| missing.clone())), Err(missing));
+    }
+
+    #[test]
+    fn a_scattered_read_is_repeated_only_for_its_spans() {
+        let file = journal::FileId::Pinned(1);
+        let kind = DiskOpKind::ReadRecords {
+            file,
+            offset: 4_000,
+            len: 90_010,
+            check: journal::segment_check(1, vec![0..100, 90_000..90_010]),
+        };
+        let mut watched = Watched { kind, attempt: Attempt::ByBlocks { data: Vec::new(), bad_blocks: 0 } };
+        let [.., last] = [(4_000, 96), (4_096, 4), (94_000, 10)].map(|(offset, len)| {
+            assert_eq!(watched.current(), DiskOpKind::Read { file, offset, len });
+            watched.on_block(Ok(DiskDone::Data(vec![1; len].into())))
+        });
+        assert_eq!(last, Completion::Final(Ok(DiskDone::Records { data: vec![1; 110].into(), verified: false })));
     }
 }

@@ -44,7 +44,7 @@ impl Replicas {
             bytes: self.journal.log_bytes(),
             segment_bytes: self.config.segment_bytes,
             groups: self.groups.len(),
-            archiving: self.upkeep.archiver.archiving().is_some(),
+            archiving: !self.upkeep.archiver.archiving().is_empty(),
         };
         self.partitions.pacing.release(&log, now.mono)
     }

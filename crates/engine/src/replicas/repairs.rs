@@ -24,7 +24,7 @@ impl Replicas {
 
     /// Has the archiver move the repaired entries out of the WAL. It may only index the damaged bytes, so they are then mended.
     fn store_substitutes(&mut self, id: GroupId) {
-        let is_movable = self.split().1.archivable(id).is_some() && self.upkeep.archiver.archiving() != Some(id);
+        let is_movable = self.split().1.archivable(id).is_some() && !self.upkeep.archiver.archiving().contains(&id);
         let upkeep = &mut self.upkeep;
         let Some(group) = self.groups.get(&id) else { return };
         let (Some(repair), Some(partition)) = (upkeep.repairs.get_mut(&id), group.as_partition()) else { return };

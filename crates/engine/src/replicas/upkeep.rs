@@ -31,7 +31,7 @@ use archive::Flaw;
 use base::simulation::{Plant, planted};
 use base::version::{SEGMENT_FORMAT, SEGMENT_FORMAT_ARCHIVED};
 use base::{ClusterVersion, GroupId, Millis, Mono, Now};
-use journal::ReadError;
+use journal::{FileId, ReadError};
 use multiraft::ReplicaProgress;
 use wire::Entry;
 
@@ -106,7 +106,12 @@ impl Replicas {
 
     fn drive_rewriter(&mut self, now: Mono) {
         let log_of = |group| {
-            Some(LogRange { first: self.journal.first_index(group)?, applied: self.groups.get(&group)?.applied })
+            let mut first = self.journal.first_index(group)?;
+            if let Some(FileId::Checkpoint { index, .. }) = self.journal.checkpoint_file(group) {
+                // An amendment leaves the damage in its file.
+                first = first.min(index + 1);
+            }
+            Some(LogRange { first, applied: self.groups.get(&group)?.applied })
         };
         for effect in self.upkeep.rewriter.drive(now, log_of) {
             match effect {
@@ -174,7 +179,6 @@ impl Replicas {
                 ArchiverEffect::Storage(group, op) => {
                     op.carry_out(group, &mut self.journal, &mut self.archive, &mut self.reads)
                 }
-                ArchiverEffect::AbandonFile => self.archive.abandon(),
                 ArchiverEffect::Begun(group) => {
                     if let Some(partition) = self.partition_mut(group) {
                         partition.spans.close();
@@ -245,10 +249,10 @@ impl Replicas {
         self.stirred = true;
         match output {
             archive::Output::Disk(op) => self.submit(op),
-            archive::Output::Written => self.with_archiver(Archiver::on_piece_written),
-            archive::Output::Stored(_) => self.with_archiver(Archiver::on_file_durable),
-            archive::Output::NoRoom => {
-                self.upkeep.archiver.on_disk_full(now.mono);
+            archive::Output::Written(group) => self.with_archiver(|archiver, cx| archiver.on_piece_written(cx, group)),
+            archive::Output::Stored(group, _) => self.with_archiver(|archiver, cx| archiver.on_file_durable(cx, group)),
+            archive::Output::NoRoom(group) => {
+                self.upkeep.archiver.on_disk_full(group, now.mono);
                 self.upkeep.sweep.request();
             }
             archive::Output::Unused(segment) => {
@@ -292,7 +296,7 @@ impl Replicas {
     pub(super) fn on_read_for_archiver(&mut self, job: u64, entries: Vec<Entry>, verified: bool) {
         let Some(group) = self.upkeep.archiver.partition_of(job) else { return };
         if verified || self.may_archive(group, &entries) {
-            self.with_archiver(|archiver, cx| archiver.on_entries_read(cx, entries));
+            self.with_archiver(|archiver, cx| archiver.on_entries_read(cx, group, entries));
         } else {
             self.with_archiver(|archiver, _| archiver.stop(group));
         }

@@ -43,7 +43,7 @@ impl NodeCore {
         let metadata = &self.replicas.metadata;
         let group = produce.group;
         let replicas_min = metadata.partition_config(group).map_or(1, |config| topic::replicas_min(&config));
-        if produce.acks != Acks::All || replicas_min <= metadata.voters(group) / 2 + 1 {
+        if produce.acks != Acks::All || replicas_min <= 1 || replicas_min <= metadata.voters(group) / 2 + 1 {
             return Ok(());
         }
         let reachable = self.reachable_voters(group);

@@ -243,6 +243,12 @@ impl NodeCore {
         let request = pending.request.clone();
         let command = pending.command;
         let target = pending.target;
+        if let (Target::Here, Client::Request(_), Request::Produce(produce)) =
+            (target, &pending.client, &mut pending.request)
+        {
+            // It is never tried again, and its partition takes a copy. So the client's whole frame can go now.
+            produce.batches.clear();
+        }
         match target {
             Target::Here => self.execute_pending(key, request, command),
             Target::Node(node) if node == self.me() => self.execute_pending(key, request, command),

@@ -252,6 +252,12 @@ pub struct Host {
 }
 
 impl Host {
+    pub fn move_largest_log(&mut self) {
+        if let Some(&group) = self.journal.large_logs().first() {
+            self.journal.move_log(group);
+        }
+    }
+
     pub fn new(segment_bytes: u64, seed: u64) -> Self {
         Host::on(FakeDisk::default(), segment_bytes, seed)
     }

@@ -2,8 +2,9 @@
 
 use std::collections::HashMap;
 use std::fs::{File, OpenOptions};
-use std::io::{self, ErrorKind, IoSlice};
+use std::io::{self, ErrorKind, IoSlice, IoSliceMut};
 use std::num::NonZero;
+use std::ops::Range;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,9 +16,10 @@ use parking_lot::Mutex;
 use runtime::BlockBuffer;
 use rustix::buffer::spare_capacity;
 use rustix::fs::{Advice, fadvise};
+use rustix::io::{ReadWriteFlags, preadv2};
 
 use super::direct::{self, BLOCK, Parts};
-use super::turns::Rounds;
+use super::turns::{Rounds, SharedSyncs};
 
 /// Files that are kept open between operations.
 const OPEN_FILES_MAX: usize = 384;
@@ -43,6 +45,7 @@ pub(crate) struct Files {
     /// The newest segment that was written to.
     open_segment: AtomicU64,
     pub(super) rounds: Rounds,
+    pub(super) dir_syncs: SharedSyncs,
 }
 
 impl Files {
@@ -54,6 +57,7 @@ impl Files {
             direct_from: 0.into(),
             open_segment: 0.into(),
             rounds: Rounds::default(),
+            dir_syncs: SharedSyncs::default(),
         }
     }
 
@@ -84,6 +88,9 @@ impl Files {
                 return Err(ErrorKind::NotFound.into());
             }
             DiskOpKind::Read { file, offset, len } => return self.read(*file, *offset, *len).map(DiskDone::Data),
+            DiskOpKind::ReadRecords { file, offset, check, .. } if check.is_scattered() => {
+                return Ok(check.run_on_selected(self.read_scattered(*file, *offset, &check.spans)?));
+            }
             DiskOpKind::ReadRecords { file, offset, len, check } => {
                 return Ok(check.run(self.read_records(*file, *offset, *len, check)?));
             }
@@ -192,7 +199,7 @@ impl Files {
         (!refused).then_some(result)
     }
 
-    fn read(&self, file: FileId, offset: u64, len: usize) -> io::Result<Bytes> {
+    pub(super) fn read(&self, file: FileId, offset: u64, len: usize) -> io::Result<Bytes> {
         match self.read_cached(file, offset, len) {
             // A large page of the cache fails as a whole, even if its bad sector lies elsewhere.
             Err(error) if is_bad_sector(&error) => {
@@ -255,17 +262,47 @@ impl Files {
         {
             return read;
         }
-        if matches!(file, FileId::Wal(segment) if segment < self.open_segment.load(Ordering::Relaxed)) {
-            // The archiver will want the records around these too, and one large read costs less than many small ones.
-            let piece = PIECE_BYTES as u64;
-            let _ = fadvise(
-                self.opened(file, Access::Cached)?,
-                offset - offset % piece,
-                NonZero::new(piece),
-                Advice::WillNeed,
-            );
+        if self.is_sealed(file) {
+            self.prefetch(file, &*self.opened(file, Access::Cached)?, offset, len);
         }
         self.read(file, offset, len)
+    }
+
+    fn is_sealed(&self, file: FileId) -> bool {
+        matches!(file, FileId::Wal(segment) if segment < self.open_segment.load(Ordering::Relaxed))
+    }
+
+    /// Has the kernel begin to read these bytes.
+    fn prefetch(&self, file: FileId, open: &File, offset: u64, len: usize) {
+        // The archiver will want the records around these too, and one large read costs less than many small ones.
+        let unit = if self.is_sealed(file) { PIECE_BYTES } else { BLOCK } as u64;
+        let start = offset - offset % unit;
+        let _ =
+            fadvise(open, start, NonZero::new((offset + len as u64).next_multiple_of(unit) - start), Advice::WillNeed);
+    }
+
+    /// Reads the spans behind `offset`, one after the other. Once one is not in the page cache, the disk is asked for all the rest.
+    fn read_scattered(&self, file: FileId, offset: u64, spans: &[Range<usize>]) -> io::Result<Bytes> {
+        let open = self.opened(file, Access::Cached)?;
+        let runs = spans.chunk_by(|span, next| span.end == next.start);
+        let runs =
+            Vec::from_iter(runs.map(|run| (offset + run[0].start as u64, run[run.len() - 1].end - run[0].start)));
+        let mut data = Vec::with_capacity(runs.iter().map(|(_, len)| len).sum());
+        let mut is_prefetched = false;
+        for (number, &(at, len)) in runs.iter().enumerate() {
+            let start = data.len();
+            data.resize(start + len, 0);
+            if preadv2(&open, &mut [IoSliceMut::new(&mut data[start..])], at, ReadWriteFlags::NOWAIT) == Ok(len) {
+                continue;
+            }
+            if !std::mem::replace(&mut is_prefetched, true) {
+                runs[number..].iter().for_each(|&(at, len)| self.prefetch(file, &open, at, len));
+            }
+            // Only the end of the file makes a run shorter, and then all later ones are empty.
+            data.truncate(start);
+            data.extend_from_slice(&self.read(file, at, len)?);
+        }
+        Ok(data.into())
     }
 
     pub(super) fn write(&self, file: FileId, offset: u64, data: &[Bytes], sync: bool) -> io::Result<()> {

@@ -194,3 +194,27 @@ impl Files for &Image {
             .is_ok_and(|space| space.f_bavail.saturating_mul(space.f_frsize) < VOLUME_RESERVE_BYTES)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use volume::image::Change;
+    use volume::{Content, Run};
+
+    use super::*;
+
+    #[test]
+    fn damage_that_is_copied_spares_a_sound_block_of_the_same_write() {
+        let dir = tempfile::tempdir().unwrap();
+        let image = Image::new(dir.path(), GroupId::of_volume(1));
+        let written = |block: u64, index| Run {
+            blocks: block..block + 1,
+            content: Content::Data { index, bytes: vec![7; 4_096].into() },
+        };
+        let damaged = |blocks, index| Run { blocks, content: Content::Damaged { index } };
+        let runs = [written(0, 5), written(1, 4), damaged(0..3, Some(5))];
+        Op::Write([Change::Create, Change::Grow(3)].into_iter().chain(runs.map(Change::Put)).collect())
+            .carry_out(&mut &image)
+            .unwrap();
+        assert_eq!(Op::Read(0..3).carry_out(&mut &image), Ok(Done::Runs(vec![written(0, 5), damaged(1..3, None)])));
+    }
+}

@@ -61,6 +61,18 @@ fn is_round(kind: &DiskOpKind) -> bool {
     matches!(kind, DiskOpKind::Write { file: FileId::Wal(_) | FileId::WITNESS, sync: true, .. })
 }
 
+/// The archiver causes many of these at once, and they must not keep the log's threads from the next segment.
+fn changes_partition_checkpoint(kind: &DiskOpKind) -> bool {
+    let (DiskOpKind::Create { file, .. }
+    | DiskOpKind::Write { file, .. }
+    | DiskOpKind::Rename { to: file, .. }
+    | DiskOpKind::Remove { file }) = kind
+    else {
+        return false;
+    };
+    matches!(file, FileId::Checkpoint { group, .. } | FileId::CheckpointTemporary { group, .. } | FileId::Duplicate { group, .. } if *group != base::GroupId::META)
+}
+
 /// A queue of operations, and what its threads share.
 struct Lane {
     files: Arc<Files>,
@@ -170,7 +182,11 @@ impl Disk {
     /// Takes an operation; never waits.
     pub fn submit(&mut self, op: DiskOp) {
         if !is_round(&op.kind) {
-            return if op.id.0 >= FIRST_OP { self.archive.submit(op) } else { self.log.submit(op) };
+            return if op.id.0 >= FIRST_OP || changes_partition_checkpoint(&op.kind) {
+                self.archive.submit(op)
+            } else {
+                self.log.submit(op)
+            };
         }
         self.rounds.files.rounds.begin();
         if let Some(op) = self.rings.submit(op) {

@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use journal::FileId;
+use journal::{BLOCK_BYTES, FileId};
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 
@@ -39,7 +39,7 @@ fn reserve(file: &File, len: u64) -> io::Result<bool> {
 
 impl Files {
     fn sync_dir(&self) -> io::Result<()> {
-        File::open(&self.dir)?.sync_all()
+        self.dir_syncs.run(|| File::open(&self.dir)?.sync_all())
     }
 
     /// The listed names are durable: a rename that a killed process left unsynced must not be undone by a later power
@@ -126,10 +126,28 @@ impl Files {
         copy().inspect_err(|_| drop(std::fs::remove_file(&temporary)))
     }
 
+    /// Punching a part of a block writes that block. A segment is trimmed many times, so parts that are zeros already are left out.
+    fn without_blank_edges(&self, file: FileId, hole: &Range<u64>) -> Range<u64> {
+        let is_blank = |from: u64, to: u64| {
+            self.read(file, from, (to - from) as usize).is_ok_and(|it| it.iter().all(|byte| *byte == 0))
+        };
+        let start = hole.start.next_multiple_of(BLOCK_BYTES).min(hole.end);
+        let end = (hole.end - hole.end % BLOCK_BYTES).max(start);
+        Range {
+            start: if is_blank(hole.start, start) { start } else { hole.start },
+            end: if is_blank(end, hole.end) { end } else { hole.end },
+        }
+    }
+
     pub(super) fn punch(&self, file: FileId, holes: &[Range<u64>]) -> io::Result<()> {
         let open = self.opened(file, Access::Cached)?;
         let mut turn = Instant::now();
-        for (offset, len) in holes.iter().flat_map(|hole| pieces(hole.clone(), FREED_BYTES)) {
+        for (offset, len) in holes
+            .iter()
+            .map(|hole| self.without_blank_edges(file, hole))
+            .filter(|hole| !hole.is_empty())
+            .flat_map(|hole| pieces(hole, FREED_BYTES))
+        {
             if turn.elapsed() >= PUNCH_TURN {
                 self.rounds.give_way();
                 turn = Instant::now();

@@ -101,7 +101,7 @@ fn show_message(message: &PeerMessage) -> String {
     }
 }
 
-pub(super) fn digest(bytes: &[u8]) -> u64 {
+fn digest(bytes: &[u8]) -> u64 {
     hash64(&[u64::from(crc32c::crc32c(bytes)), bytes.len() as u64])
 }
 

@@ -21,6 +21,7 @@ const TOPIC_PARTITIONS: usize = 1_000;
 const CONNECTIONS: usize = 10_000;
 const REST: Duration = Duration::from_secs(10);
 const START_MAX: Duration = Duration::from_secs(2);
+const ARCHIVED_MAX: Duration = Duration::from_secs(30);
 const RESIDENT_MIB_MAX: f64 = 200.0;
 /// The log's and the archive's threads keep 256 each.
 const OPEN_FILES_MAX: f64 = 600.0;
@@ -62,7 +63,7 @@ pub fn wide(options: &Options, figures: &mut Figures) {
         let peaks = fill(node, &topics, WIDE_MIB, ("wide", figures))?;
         figures.number("wide: most resident memory", &[peaks.resident_mib], " MiB", None);
         let archived = wait_shrunk(node, "wal-", 256.0)?;
-        figures.times("wide: after the load, until the log is archived", vec![archived], Limit::default());
+        figures.times("wide: after the load, until the log is archived", vec![archived], Limit::max(ARCHIVED_MAX));
         let start = restart(node, &topics[0])?;
         figures.times("wide: from a start after kill -9 to the first record read", vec![start], Limit::default());
         rest_with_connections(node, figures)?;
@@ -93,7 +94,7 @@ fn rest_with_connections(node: &Node, figures: &mut Figures) -> anyhow::Result<(
     let percent = 100.0 * (cpu_time([pid])? - before).as_secs_f64() / began.elapsed().as_secs_f64();
     let what = format!("wide: with {CONNECTIONS} idle connections");
     figures.number(&format!("{what}, resident"), &[resident_mib(pid) as f64], " MiB", Some(1_024.0));
-    figures.number(&format!("{what}, of one core"), &[percent], " %", None);
+    figures.number(&format!("{what}, of one core"), &[percent], " %", Some(20.0));
     drop(connections);
     wait_sparing(PATIENCE, LOOK, "the connections are closed", || {
         let files = std::fs::read_dir(format!("/proc/{pid}/fd"))?.count();

@@ -189,3 +189,53 @@ fn a_damaged_state_record_is_rebuilt() {
         wait_until(4 * PATIENCE, "the files are as they were", || shell.run("md5sum -c sums")).map(drop)
     });
 }
+
+#[test]
+#[ignore = "part of make test-long"]
+fn an_amended_checkpoint_survives_a_kill_its_loss_and_that_of_the_wal() {
+    Folder::scenario("amended", |folder| {
+        let mut cluster = Cluster::start(folder, 1)?;
+        let node = &mut cluster.nodes[0];
+        // A checkpoint with amendments ends with a whole block.
+        let shell = shell_for(folder, node).with("G=$(ls $D/journal | grep -m1 ^archive- | cut -d- -f2)");
+        shell.run(&format!("{PREPARE} --config segment.bytes=1048576; {SEND}"))?;
+        wait_kept(&shell)?;
+        shell.soon_says("grep -l busy $D/journal/checkpoint-0-*[0-9]", "checkpoint")?;
+        let is_amended = "test $(($(stat -c %s $D/journal/checkpoint-$G-*) % 4096)) = 0";
+        wait_until(PATIENCE, "the checkpoint is amended", || {
+            shell.run(&format!("{is_amended} || {{ head -n 700 sent >more; cat more >>sent; $K -P -X enable.idempotence=true -t busy <more; false; }}"))
+        })?;
+        restart(node)?;
+        shell.run(COMPARE)?;
+        wait_until(PATIENCE, "it has a duplicate", || {
+            shell.run("cmp $D/journal/checkpoint-$G-* $D/journal/duplicate-$G-*")
+        })?;
+        shell.run("rm $D/journal/checkpoint-$G-*")?;
+        restart(node)?;
+        shell.run(COMPARE)?;
+        node.kill()?;
+        shell.run("muster log inspect $D >/dev/null; rm $D/journal/wal-*; muster recover --data-dir $D --yes")?;
+        node.start(&Start::Up)?;
+        node.wait_ready(PATIENCE)?;
+        shell
+            .run("$K -C -q -e -t busy > read; test $(wc -l < read) -gt 500; head -n $(wc -l < read) sent | cmp - read")
+            .map(drop)
+    });
+}
+
+#[test]
+#[ignore = "part of make test-long"]
+fn small_keyed_batches_of_many_partitions_are_read_after_a_kill() {
+    for partitions in [64, 1_000] {
+        Folder::scenario("scattered", |folder| {
+            let mut cluster = Cluster::start(folder, 1)?;
+            let node = &mut cluster.nodes[0];
+            let shell = shell_for(folder, node);
+            shell.run(&format!("head -c 220000000 /dev/urandom | base64 -w 1000 | grep -n '' > sent; muster topic create busy --partitions {partitions}"))?;
+            shell.run("$K -P -X enable.idempotence=true -X batch.size=16384 -K: -t busy < sent")?;
+            shell.soon_says("ls $D/journal", "archive-")?;
+            restart(node)?;
+            shell.run("$K -C -q -e -K: -t busy | sort -n | cmp - sent").map(drop)
+        });
+    }
+}

@@ -281,8 +281,10 @@ fn a_volume_of_0_3_is_replicated_once_the_upgrade_is_complete() {
         cluster.wait_ready(PATIENCE)?;
         wait_tolerant(&cluster.nodes[0])?;
         let shell = testkit::Shell::new(folder, &cluster.nodes[0]);
+        let _ = testkit::guest_image::busybox(folder);
+        shell.run("muster image import box:latest busybox-root")?;
         shell.run("muster cluster hold; muster volume create data --size 64M --node node3")?;
-        shell.run("muster run --volume data:/data -- sh -c 'seq 100000 >/data/numbers'")?;
+        shell.run("muster run --volume data:/data box:latest -- sh -c 'seq 100000 >/data/numbers'")?;
         for at in 0..3 {
             replace(&mut cluster, at, None)?;
             shell.fails("muster volume update data --replicas 3", "version 5")?;
@@ -294,7 +296,9 @@ fn a_volume_of_0_3_is_replicated_once_the_upgrade_is_complete() {
         cluster.nodes[2].kill()?;
         shell.soon_says("muster kv put probe 1 && echo led", "led")?;
         let sum = shell.run("seq 100000 | md5sum | cut -c1-32")?;
-        shell.says("muster run --node node1 --volume data:/data -- md5sum /data/numbers", sum.trim()).map(drop)
+        shell
+            .says("muster run --node node1 --volume data:/data box:latest -- md5sum /data/numbers", sum.trim())
+            .map(drop)
     });
 }
 

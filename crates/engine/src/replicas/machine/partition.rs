@@ -45,6 +45,7 @@ impl StateMachine for PartitionMachine {
         entry: &Entry,
         _: Now,
     ) -> Result<Option<AppliedCommand>, String> {
+        let outlined_bytes = replicas.config.density.outlined_bytes_among(replicas.groups.len());
         let partition = replicas.groups.get_mut(&group).and_then(Group::as_partition_mut).expect("it is a partition");
         match partition.state.apply(entry.index, entry.term, entry.kind, &entry.data) {
             Ok(Some(batch)) => partition.on_committed(batch),
@@ -57,7 +58,7 @@ impl StateMachine for PartitionMachine {
         }
         replicas.partitions.cache.add(group, entry.index, entry.data.len());
         if replicas.metadata.cluster_version >= ClusterVersion::V4 {
-            partition.outlines.push(entry, replicas.config.density.outlined_bytes);
+            partition.outlines.push(entry, outlined_bytes);
         }
         replicas.partitions.unpublished.insert(group);
         Ok(None)

@@ -6,6 +6,8 @@
 //!          | file      | origin | file    | file    | archived | entries ...
 //! ```
 
+mod amendments;
+
 use archive::Outline;
 use base::simulation::{Plant, planted};
 use bytes::Bytes;
@@ -86,6 +88,8 @@ pub(crate) struct Archived {
     pub terms: Vec<(u64, u64)>,
     pub basis: u64,
     pub partition: Partition,
+    /// The blocks of the amendments in the checkpoint's file.
+    amended_blocks: usize,
 }
 
 impl Archived {
@@ -93,7 +97,7 @@ impl Archived {
     pub fn nothing(birth: &SnapshotMeta, epoch_base: u32) -> Archived {
         let origin = Origin { meta: birth.clone(), offset: 0, state: Bytes::new(), compacted: None };
         let partition = Partition::new(epoch_base);
-        Archived { origin, meta: birth.clone(), terms: Vec::new(), basis: 0, partition }
+        Archived { origin, meta: birth.clone(), terms: Vec::new(), basis: 0, partition, amended_blocks: 0 }
     }
 
     /// The partition in a [`Self::snapshot`], if that can be read.
@@ -186,9 +190,13 @@ impl Archived {
     }
 
     /// Encodes this state as a checkpoint that lists the retained archive files.
-    pub fn checkpoint(&self, files: Vec<archive::ArchiveFile>) -> Bytes {
-        let (last, origin, terms) = (self.as_snapshot(), self.origin.clone(), self.terms.clone());
-        wire::encode(&PartitionCheckpoint { last, origin, terms, files })
+    pub fn checkpoint(&mut self, files: Vec<archive::ArchiveFile>) -> Bytes {
+        self.amended_blocks = 0;
+        wire::encode(&self.with_files(files))
+    }
+
+    fn with_files(&self, files: Vec<archive::ArchiveFile>) -> PartitionCheckpoint {
+        PartitionCheckpoint { last: self.as_snapshot(), origin: self.origin.clone(), terms: self.terms.clone(), files }
     }
 
     /// Reads a checkpoint.
@@ -196,9 +204,21 @@ impl Archived {
     /// # Errors
     /// If it cannot be read.
     pub fn read(checkpoint: &Bytes) -> Result<(Archived, Vec<archive::ArchiveFile>), WireError> {
-        let PartitionCheckpoint { last, origin, terms, files } = wire::decode(checkpoint)?;
+        Archived::read_remains(checkpoint, |_| true)
+    }
+
+    /// The same without the WAL, which alone knows whether the last amendment has counted. It is left out unless its files exist.
+    ///
+    /// # Errors
+    /// If it cannot be read.
+    pub fn read_remains(
+        checkpoint: &[u8],
+        exists: impl Fn(&archive::ArchiveFile) -> bool,
+    ) -> Result<(Archived, Vec<archive::ArchiveFile>), WireError> {
+        let (PartitionCheckpoint { last, origin, terms, files }, amended_blocks) =
+            amendments::read(checkpoint, exists)?;
         let partition = Partition::restore(last.partition, origin.offset);
-        Ok((Archived { origin, meta: last.meta, terms, basis: last.basis, partition }, files))
+        Ok((Archived { origin, meta: last.meta, terms, basis: last.basis, partition, amended_blocks }, files))
     }
 
     /// The log with its archived part.

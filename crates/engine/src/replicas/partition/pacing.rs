@@ -11,11 +11,8 @@ use base::limits::ARCHIVE_AFTER_SEGMENTS;
 use wire::{Entry, EntryKind};
 
 use crate::Reply;
-use crate::limits::{ARCHIVE_BACKLOG_SEGMENTS_MAX, PRODUCE_DELAY_MAX};
+use crate::limits::{ARCHIVE_BACKLOG_SEGMENTS_MAX, ARCHIVE_GROUP_SHARE, PRODUCE_DELAY_MAX};
 use crate::replicas::Answer;
-
-/// Each group may add this part of a WAL segment to the backlog, because even a small archive file costs several syncs.
-const GROUP_SHARE: u64 = 64;
 
 /// See the module.
 #[derive(Default)]
@@ -62,7 +59,7 @@ impl Pacing {
     pub fn release(&mut self, log: &LogState, now: Mono) -> Vec<Answer> {
         // Deleted topics leave the log without being archived.
         self.backlog = self.backlog.min(log.bytes.saturating_sub(ARCHIVE_AFTER_SEGMENTS * log.segment_bytes));
-        let allowed = (ARCHIVE_BACKLOG_SEGMENTS_MAX + log.groups as u64 / GROUP_SHARE) * log.segment_bytes;
+        let allowed = (ARCHIVE_BACKLOG_SEGMENTS_MAX + log.groups as u64 / ARCHIVE_GROUP_SHARE) * log.segment_bytes;
         self.behind = log.archiving && self.backlog > allowed;
         let due = self.delayed.partition_point(|(at, _)| !self.behind || *at <= now);
         self.delayed.drain(..due).map(|(_, answer)| answer).collect()

@@ -37,8 +37,8 @@ pub(crate) struct CleanerInput {
     pub check: Millis,
     /// A pass removes tombstones by their age, so it is planned only with a time that a majority confirms.
     pub is_clock_confirmed: bool,
-    /// The partition on which the archiver works.
-    pub archiving: Option<GroupId>,
+    /// The partitions on which the archiver works.
+    pub archiving: Vec<GroupId>,
     pub is_archiver_paused: bool,
     /// The last entry of the [upcoming](Cleaner::upcoming) partition that every reachable follower has.
     pub replicated_through: Option<u64>,
@@ -129,7 +129,7 @@ impl Cleaner {
         let mut effects = Vec::new();
         if let State::AwaitingArchiver { group, dirty_through } = self.state
             && input.is_clock_confirmed
-            && input.archiving != Some(group)
+            && !input.archiving.contains(&group)
         {
             let is_in_wal = compactable(cx, group).is_some_and(|(it, _)| Some(it.archived_through()) < dirty_through);
             if is_in_wal && !input.is_archiver_paused {
@@ -254,7 +254,9 @@ impl Cleaner {
     fn save_passes(&mut self, cx: &Context<'_>, input: &CleanerInput, effects: &mut Vec<CleanerEffect>) {
         self.unsaved.retain(|id, _| cx.archive.has_replaced(*id));
         for (id, asked) in &mut self.unsaved {
-            let Some((group, partition)) = cx.partition(*id).filter(|_| input.archiving != Some(*id)) else { continue };
+            let Some((group, partition)) = cx.partition(*id).filter(|_| !input.archiving.contains(id)) else {
+                continue;
+            };
             if group.applied > partition.archived_through() {
                 effects.push(CleanerEffect::Archive(*id));
             } else if asked.is_none_or(|at| input.now.mono.since(at) >= ASK_AGAIN) {

@@ -1,6 +1,7 @@
 //! Decides whether entries that leave the WAL are copied, or stay where they are and get an index.
 //!
 //! A partition is *dense* in a WAL segment if its entries lie together, so that they can be read from there as fast as from a copy.
+//! Under heavy load, shorter runs will do: every replica would pay for the copy, but only a late reader pays for the scattering.
 //! A WAL segment is pinned if it is mostly filled, and mostly by dense partitions.
 
 use base::GroupId;
@@ -9,6 +10,9 @@ use stream::topic::Compaction;
 
 use super::Context;
 
+/// Each partition's share of a pinned WAL segment stays in memory, and trimming reads its index. So smaller ones are copied.
+const SHARES_MAX: u64 = 256;
+
 /// The thresholds, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Density {
@@ -16,7 +20,7 @@ pub struct Density {
     pub dense_bytes: u64,
     /// ... and all groups so much. The rest is mostly padding, which a pinned WAL segment never gives back.
     pub filled_bytes: u64,
-    /// The average run of a dense partition. A quarter will do for one that has `dense_bytes` alone.
+    /// The average run of a dense partition. A quarter will do for one that has `dense_bytes` alone, and an eighth under heavy load.
     pub run_bytes: u64,
     /// Batches that are smaller on average are read back for their index.
     pub outlined_bytes: u64,
@@ -40,8 +44,21 @@ impl Density {
         Density { dense_bytes: u64::MAX, run_bytes: u64::MAX, ..Density::of(segment_bytes) }
     }
 
-    fn is_dense(&self, occupancy: &Occupancy) -> bool {
-        occupancy.run_bytes() >= if occupancy.bytes >= self.dense_bytes { self.run_bytes / 4 } else { self.run_bytes }
+    /// With many groups the WAL grows longer, and their smallest batches are copied anyway.
+    pub(crate) fn outlined_bytes_among(&self, groups: usize) -> u64 {
+        self.outlined_bytes * if groups as u64 > SHARES_MAX { 2 } else { 1 }
+    }
+
+    /// Trimming rewrites the blocks around each of the segment's `gaps`, so short runs count only among large writes.
+    fn is_dense(&self, occupancy: &Occupancy, gaps: u64) -> bool {
+        let has_large_writes = gaps.saturating_mul(self.run_bytes) <= self.dense_bytes;
+        let run_bytes_min = match occupancy.bytes {
+            bytes if bytes < self.dense_bytes / (SHARES_MAX / 2) => return false,
+            _ if has_large_writes => self.run_bytes / 8,
+            bytes if bytes >= self.dense_bytes => self.run_bytes / 4,
+            _ => self.run_bytes,
+        };
+        occupancy.run_bytes() >= run_bytes_min
     }
 }
 
@@ -89,7 +106,11 @@ impl Context<'_> {
     /// The bytes of a partition in a WAL segment, if it is dense there. Compacted topics never are, because they are
     /// copied anyway.
     fn dense_share(&self, group: GroupId, segment: u64) -> Option<u64> {
-        let occupancy = self.journal.occupancy(segment)?.get(&group).filter(|it| self.config.density.is_dense(it))?;
+        let occupancy = self
+            .journal
+            .occupancy(segment)?
+            .get(&group)
+            .filter(|it| self.config.density.is_dense(it, self.journal.gaps(segment)))?;
         let has_records = self.metadata.partitions.get(&group)?.coordinates.is_none();
         (has_records && Compaction::of(&self.metadata.partition_config(group)?).is_none()).then_some(occupancy.bytes)
     }
@@ -98,8 +119,33 @@ impl Context<'_> {
         let Some(groups) = self.journal.occupancy(segment).filter(|_| self.journal.is_sealed(segment)) else {
             return false;
         };
-        let dense: u64 = groups.keys().filter_map(|group| self.dense_share(*group, segment)).sum();
+        let gaps = self.journal.gaps(segment);
+        let candidates = groups.iter().filter(|(_, it)| self.config.density.is_dense(it, gaps));
+        let dense: u64 = candidates.filter_map(|(group, _)| self.dense_share(*group, segment)).sum();
         let filled: u64 = groups.values().map(|it| it.bytes).sum();
         dense >= self.config.density.dense_bytes && filled >= self.config.density.filled_bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::replicas::fake_disk::{Host, entries, entry};
+
+    /// Whether one of so many partitions is dense in a segment of 1 MiB, to which they write records of 248 bytes in turns.
+    fn is_dense(partitions: u64, records_per_write: usize) -> bool {
+        let mut wal = Host::started(4 << 20);
+        (1..=partitions).for_each(|group| wal.birth(group, group));
+        let records = (0..4_000).map(|at| entries(1 + at % partitions, vec![entry(2 + at / partitions, 1, &[0; 200])]));
+        for write in Vec::from_iter(records).chunks(records_per_write) {
+            wal.append(write.to_vec());
+            wal.settle();
+        }
+        Density::of(1 << 20).is_dense(&wal.journal.occupancy(1).unwrap()[&GroupId(1)], wal.journal.gaps(1))
+    }
+
+    #[test]
+    fn short_runs_are_dense_among_large_writes_of_few_partitions() {
+        assert_eq!([is_dense(64, 32), is_dense(64, 5), is_dense(400, 32)], [true, false, false]);
     }
 }

@@ -41,7 +41,9 @@ pub(crate) enum StorageOp {
         is_last: bool,
     },
     AddOutlines(Vec<Outline>),
+    AbandonFile,
     Checkpoint(Box<Checkpoint>),
+    AmendCheckpoint(Box<Checkpoint>),
     /// Removes the files that end before this entry, and those that a draft has replaced.
     RemoveFilesBefore(u64),
     BeginDraft {
@@ -68,14 +70,16 @@ impl StorageOp {
             StorageOp::ReadArchive { reader, range } => archive.read(reads.begin(reader), range),
             StorageOp::ReadState { reader, first } => archive.read_state(reads.begin(reader), group, first),
             StorageOp::PinSegment(segment) => _ = journal.pin(segment),
-            StorageOp::MoveLog => journal.move_log(),
+            StorageOp::MoveLog => journal.move_log(group),
             StorageOp::BeginFile { replica, first, base_offset, state, extents } => match extents {
                 Some(extents) => archive.begin_indexed(group, replica, (first, base_offset), state, extents),
                 None => archive.begin(group, replica, (first, base_offset), state),
             },
-            StorageOp::AddEntries { entries, is_last } => archive.add(&entries, is_last),
-            StorageOp::AddOutlines(outlines) => archive.add_outlines(&outlines),
+            StorageOp::AddEntries { entries, is_last } => archive.add(group, &entries, is_last),
+            StorageOp::AddOutlines(outlines) => archive.add_outlines(group, &outlines),
             StorageOp::Checkpoint(checkpoint) => journal.checkpoint(*checkpoint),
+            StorageOp::AmendCheckpoint(checkpoint) => journal.amend_checkpoint(*checkpoint),
+            StorageOp::AbandonFile => archive.abandon(group),
             StorageOp::RemoveFilesBefore(index) => {
                 archive.remove_before(group, index);
                 archive.remove_replaced(group);

@@ -111,15 +111,15 @@ impl Bench {
     /// Runs a job to its end, and returns the entries of each archive file.
     fn archive(&mut self, archiver: &mut Archiver, compacting: Option<GroupId>) -> Vec<(u64, u64)> {
         self.carry_out(archiver.drive(&self.cx(), compacting, Mono(0)));
-        while archiver.archiving().is_some() {
+        while !archiver.archiving().is_empty() {
             self.wal.collect();
             self.wal.settle();
             let effects = match self.next_from_archive() {
-                Some(Output::Written) => archiver.on_piece_written(&self.cx()),
-                Some(Output::Stored(_)) => archiver.on_file_durable(&self.cx()),
+                Some(Output::Written(group)) => archiver.on_piece_written(&self.cx(), group),
+                Some(Output::Stored(group, _)) => archiver.on_file_durable(&self.cx(), group),
                 Some(other) => panic!("{other:?}"),
                 None => match self.wal.outputs.pop_front().expect("the job waits for something") {
-                    journal::Output::Read { result, .. } => archiver.on_entries_read(&self.cx(), result.unwrap()),
+                    journal::Output::Read { result, .. } => archiver.on_entries_read(&self.cx(), ID, result.unwrap()),
                     journal::Output::CheckpointDone { group, index } => archiver.on_checkpoint_durable(group, index),
                     _ => Vec::new(),
                 },
@@ -175,7 +175,7 @@ fn a_sweep_copies_nothing_and_survives_a_late_full_disk() {
     archiver.drop_deleted(vec![ID]);
     bench.carry_out(archiver.drive(&bench.cx(), None, Mono(0)));
     // This job has no file, so the error belongs to one that was stopped.
-    archiver.on_disk_full(Mono(0));
+    archiver.on_disk_full(ID, Mono(0));
     assert!(archiver.is_dropping() && archiver.is_paused(Mono(0)));
     assert_eq!(bench.archive(&mut archiver, None), []);
     assert_eq!((bench.wal.journal.first_index(ID), archiver.is_dropping()), (Some(6), false));
@@ -204,22 +204,22 @@ fn a_late_read_does_not_reach_the_next_job() {
 fn a_pass_waits_for_the_clock_the_archiver_and_the_followers() {
     let mut bench = Bench::new();
     let mut cleaner = Cleaner::default();
-    let ready = CleanerInput {
+    let ready = || CleanerInput {
         now: Now::default(),
         check: Millis(0),
         is_clock_confirmed: true,
-        archiving: None,
+        archiving: Vec::new(),
         is_archiver_paused: false,
         replicated_through: Some(11),
     };
-    assert!(bench.clean(&mut cleaner, &CleanerInput { is_clock_confirmed: false, ..ready }).is_none());
-    assert!(matches!(bench.clean(&mut cleaner, &ready), Some(CleanerEffect::Archive(ID))));
+    assert!(bench.clean(&mut cleaner, &CleanerInput { is_clock_confirmed: false, ..ready() }).is_none());
+    assert!(matches!(bench.clean(&mut cleaner, &ready()), Some(CleanerEffect::Archive(ID))));
     assert_eq!(bench.archive(&mut requested(), None), [(2, 11)]);
     let bytes = bench.archive.files(ID)[0].batch_bytes;
-    assert!(bench.clean(&mut cleaner, &CleanerInput { replicated_through: Some(10), ..ready }).is_none());
-    assert!(bench.clean(&mut cleaner, &CleanerInput { archiving: Some(ID), ..ready }).is_none());
+    assert!(bench.clean(&mut cleaner, &CleanerInput { replicated_through: Some(10), ..ready() }).is_none());
+    assert!(bench.clean(&mut cleaner, &CleanerInput { archiving: vec![ID], ..ready() }).is_none());
     assert!(cleaner.on_piece_read(&bench.cx(), 99, None).is_empty(), "another pass's failure has ended this one");
-    assert!(matches!(bench.clean(&mut cleaner, &ready), Some(CleanerEffect::Finished { .. })));
+    assert!(matches!(bench.clean(&mut cleaner, &ready()), Some(CleanerEffect::Finished { .. })));
     assert_eq!(bench.archive.files(ID)[0].batch_bytes, bytes / 10);
 }
 

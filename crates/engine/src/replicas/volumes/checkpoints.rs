@@ -70,7 +70,7 @@ impl Replicas {
 
     fn sync_if_due(&mut self, id: GroupId, now: Mono) {
         let is_in_the_way =
-            self.journal.large_log() == Some(id) && (self.journal.is_long() || self.journal.is_renewing());
+            self.journal.large_logs().first() == Some(&id) && (self.journal.is_long() || self.journal.is_renewing());
         let group = &self.groups[&id];
         let Some(volume) = group.as_volume().filter(|it| it.checkpoints.syncing.is_none()) else { return };
         let is_requested = volume.checkpoints.is_requested || is_in_the_way;

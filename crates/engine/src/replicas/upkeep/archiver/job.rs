@@ -12,7 +12,7 @@
 use archive::{ArchiveFile, Outline};
 use base::simulation::{Mark, Plant, mark, planted};
 use base::version::SEGMENT_FORMAT;
-use base::{GroupId, ReplicaId};
+use base::{ClusterVersion, GroupId, ReplicaId};
 use bytes::Bytes;
 use journal::{Checkpoint, Extent};
 use stream::Partition;
@@ -91,6 +91,9 @@ pub(super) struct Job {
     halvings: u32,
     /// No release that would overlook pinned segments can open the WAL.
     may_index: bool,
+    /// The checkpoint may be an amendment to the previous one, which has this index.
+    pub may_amend: bool,
+    previous: u64,
     effects: Vec<ArchiverEffect>,
 }
 
@@ -128,6 +131,11 @@ impl Job {
             target: limit.unwrap_or(u64::MAX).min(group.applied),
             start_offset: if may_delete { partition.start_offset() } else { 0 },
             retain_from: archived.meta.index + 1,
+            // Compaction replaces files, which an amendment cannot express.
+            may_amend: cx.metadata.cluster_version >= ClusterVersion::V5
+                && archived.origin.compacted.is_none()
+                && !cx.archive.has_replaced(id),
+            previous: archived.meta.index,
             archived,
             file_bytes_max: Retention::of(&cx.settings(id))
                 .segment_bytes
@@ -325,7 +333,7 @@ impl Job {
         if planted(Plant::ArchiveLosesEntry) && entries.len() > 1 {
             entries.pop();
         }
-        let bytes = cx.archive.written() + entries.iter().map(|entry| entry.data.len() as u64).sum::<u64>();
+        let bytes = cx.archive.written(self.group) + entries.iter().map(|entry| entry.data.len() as u64).sum::<u64>();
         let is_full = bytes >= self.file_bytes_max.min(cx.config.segment_bytes >> self.halvings);
         self.store(StorageOp::AddEntries { entries, is_last: is_full || self.next_index() > self.target });
         Ok(Step::Writing(Written::Copy))
@@ -334,8 +342,13 @@ impl Job {
     /// The entries are deleted or durable elsewhere, so the WAL may forget them.
     pub fn checkpoint(&mut self, cx: &Context<'_>, written: Option<Written>) -> Step {
         assert!(self.archived.meta.index <= self.target, "only applied entries leave the WAL");
-        let retained = cx.archive.files(self.group).iter().filter(|file| file.last >= self.retain_from);
-        let mut files: Vec<_> = retained.cloned().collect();
+        let all = cx.archive.files(self.group);
+        let retained = &all[all.partition_point(|file| file.last < self.retain_from)..];
+        let amends = self.may_amend
+            && cx.journal.can_amend(self.group, self.previous)
+            && self.archived.is_worth_amending(retained.len(), cx.config.segment_bytes);
+        let listed = if amends { retained.partition_point(|file| file.last <= self.previous) } else { 0 };
+        let mut files = retained[listed..].to_vec();
         if planted(Plant::ArchiveForgetsSegment) {
             files.pop();
         }
@@ -343,12 +356,17 @@ impl Job {
             group: self.group,
             replica: self.replica,
             meta: self.archived.meta.clone(),
-            state: self.archived.checkpoint(files),
+            state: if amends {
+                self.archived.amendment(files, self.retain_from)
+            } else {
+                self.archived.checkpoint(files)
+            },
             install: false,
             keep_from: self.next_index(),
             hard_state: None,
         };
-        self.store(StorageOp::Checkpoint(Box::new(checkpoint)));
+        let op = if amends { StorageOp::AmendCheckpoint } else { StorageOp::Checkpoint };
+        self.store(op(Box::new(checkpoint)));
         Step::Checkpointing { index: self.archived.meta.index, written }
     }
 

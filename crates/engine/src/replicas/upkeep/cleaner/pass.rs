@@ -121,7 +121,7 @@ impl Pass {
             (_, Some(false)) => false,
             (Phase::Copying { end, .. }, _) if self.next_offset < *end => true,
             // The archiver's job has a copy of the state that is about to change.
-            _ if input.archiving == Some(self.group) => false,
+            _ if input.archiving.contains(&self.group) => false,
             _ if Compaction::of(&cx.settings(self.group)).is_none() => return Next::Abandon,
             _ => return Next::Finish(cleaning, input.now.wall),
         };
