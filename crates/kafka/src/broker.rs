@@ -7,6 +7,7 @@ use std::task::{Context, Poll};
 use base::{ErrorCode, GroupId, Millis, NodeId, SessionId};
 use engine::{Reply, Request, RequestError, Target};
 use metadata::Metadata;
+use tokio::sync::futures::Notified;
 use tokio::sync::{oneshot, watch};
 
 use crate::{PartitionReader, Security};
@@ -20,6 +21,12 @@ pub trait Broker: Send + Sync + 'static {
     /// The request is handed over before this returns, not when the future is first polled: requests handed over one
     /// after another reach the engine in that order. When the engine's queue is full, the answer is `busy`.
     fn request(&self, target: Target, deadline: Millis, request: Request) -> PendingReply;
+
+    /// If the group's engine has many requests waiting, producers wait for the result and ask again. Refusing their records instead would
+    /// lose those with `acks=0`, and reorder those of producers that are not idempotent.
+    fn congestion(&self, _group: GroupId) -> Option<Notified<'_>> {
+        None
+    }
 
     /// The cluster's state, as far as this node has applied it.
     fn metadata(&self) -> Arc<Metadata>;

@@ -326,6 +326,8 @@ async fn produce(request: Admitted<'_>, client: Client) -> Result<PendingOutcome
     let for_bytes = client.throttle(meter.map(|meter| meter.charge(bytes as u64)));
     let connection = client.connection.clone();
     let time = client.time.clone();
+    // The id would keep the whole frame alive.
+    let client = Client { id: Default::default(), ..client };
     let throttle_ms = move || client.throttle(None).max(for_bytes);
 
     let checks = api::produce::start(call.clone(), context, throttle_ms, request);

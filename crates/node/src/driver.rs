@@ -13,6 +13,7 @@ use runtime::{CancellationToken, Clock, Pulse, Supervisor, Ticker, WhenWoken, ta
 use tokio::sync::{mpsc, oneshot, watch};
 use transport::{Inbox, Incoming, Transport};
 
+use crate::congestion::Congestion;
 use crate::crowding::Crowding;
 use crate::data_dir::ClusterRecordWriter;
 use crate::disk::Disk;
@@ -22,8 +23,9 @@ use crate::metrics::Turns;
 use crate::offload::Offload;
 use crate::partition_reads;
 
-/// The most requests that are taken before one flush, so that bulk data from peers always gets its turn.
-const REQUESTS_PER_FLUSH_MAX: usize = EVENTS_PER_FLUSH_MAX / 2;
+/// The most requests that are taken before one flush, so that bulk data from peers always gets its turn. Their
+/// batches are then still in the processor's cache when they are written.
+const REQUESTS_PER_FLUSH_MAX: usize = EVENTS_PER_FLUSH_MAX / 8;
 
 /// How long events are taken before one flush: many small ones, or a few large ones, must not hold up a heartbeat.
 const TURN: Duration = Duration::from_millis(10);
@@ -203,6 +205,7 @@ impl Driver {
             if self.metadata_stale && (due || self.sinks.views.is_looked_at()) {
                 self.publish_metadata();
             }
+            self.congestion().update(self.sources.requests.len(), self.core.pending_requests());
             self.pass_on_vm_actions();
             self.sinks.turns.events.add(taken as u64);
             self.sinks.turns.seconds.observe(began.elapsed().as_secs_f64());
@@ -213,6 +216,11 @@ impl Driver {
     pub async fn close(mut self) {
         self.sources.requests.close();
         while self.sources.requests.recv().await.is_some() {}
+        self.congestion().update(0, 0);
+    }
+
+    fn congestion(&self) -> &Congestion {
+        &self.handle.congestion[self.sinks.mailboxes.from.0]
     }
 
     /// Ticks the core. Returns the number of control events that were taken first.
@@ -267,7 +275,7 @@ impl Driver {
             self.on_incoming(incoming);
         } else if let Some(incoming) = self.sources.control.try_recv() {
             self.on_incoming(incoming);
-        } else if let Some(event) = take_ready(&mut self.sources.vms) {
+        } else if let Some(event) = take_ready(&mut self.sources.vms).or_else(|| self.offload.try_next()) {
             self.core.handle(Clock.system(), event);
         } else if *requests_left > 0
             && let Some(asked) = take_ready(&mut self.sources.requests)

@@ -149,6 +149,8 @@ pub struct NodeHandle {
     pub(crate) engines: Engines,
     /// One for each engine.
     pub(crate) queues: Arc<[mpsc::Sender<CoreRequest>]>,
+    /// The load behind each queue.
+    pub(crate) congestion: Arc<[crate::congestion::Congestion]>,
     pub(crate) views: Arc<Views>,
     pub(crate) shared: Arc<Shared>,
     pub(crate) metadata: watch::Receiver<Arc<Metadata>>,

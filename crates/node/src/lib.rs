@@ -18,6 +18,7 @@ mod apps;
 mod audit;
 mod background;
 mod config;
+mod congestion;
 mod crowding;
 mod data_dir;
 

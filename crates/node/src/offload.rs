@@ -64,6 +64,10 @@ impl Offload {
         self.answers.clone()
     }
 
+    pub fn try_next(&mut self) -> Option<Event> {
+        runtime::take_ready(&mut self.answered)
+    }
+
     /// The next that came back.
     pub async fn next(&mut self) -> Option<Event> {
         self.answered.recv().await

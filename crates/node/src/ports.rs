@@ -21,6 +21,11 @@ pub(crate) const READ_BYTES: u32 = 1 << 20;
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(250);
 
 impl kafka::Broker for NodeHandle {
+    fn congestion(&self, group: GroupId) -> Option<tokio::sync::futures::Notified<'_>> {
+        let engine = self.engines.of_group(group).0;
+        self.congestion[engine].relief(&self.queues[engine])
+    }
+
     fn request(&self, target: Target, deadline: Millis, request: Request) -> PendingReply {
         self.request_within(deadline, target, request)
     }

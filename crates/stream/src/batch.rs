@@ -284,12 +284,14 @@ fn crc(batch: &[u8]) -> u32 {
 /// Not exactly one batch.
 pub fn patch(batch: &[u8], base_offset: i64, leader_epoch: i32) -> Result<Bytes, BatchError> {
     BatchHeader::parse(batch)?;
-    let mut out = BytesMut::with_capacity(batch.len());
-    out.extend_from_slice(&base_offset.to_be_bytes());
-    out.extend_from_slice(&batch[8..LENGTH_END]);
-    out.extend_from_slice(&leader_epoch.to_be_bytes());
-    out.extend_from_slice(&batch[16..]);
-    Ok(out.freeze())
+    Ok(place(batch.into(), base_offset, leader_epoch))
+}
+
+/// Like [`patch`], for a batch whose header has been parsed.
+pub(crate) fn place(mut batch: BytesMut, base_offset: i64, leader_epoch: i32) -> Bytes {
+    batch[..8].copy_from_slice(&base_offset.to_be_bytes());
+    batch[LENGTH_END..16].copy_from_slice(&leader_epoch.to_be_bytes());
+    batch.freeze()
 }
 
 /// A copy of `batch` with another greatest timestamp, and the checksum that belongs to it.

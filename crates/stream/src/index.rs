@@ -3,8 +3,8 @@
 
 use crate::CommittedBatch;
 
-/// Batches in one chunk.
-const CHUNK_BATCHES: usize = 1_024;
+/// Batches in one chunk. Memory is freed in whole chunks, which adds up with thousands of partitions.
+const CHUNK_BATCHES: usize = 128;
 
 /// One batch's place.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

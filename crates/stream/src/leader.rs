@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use base::Wall;
 use base::limits::PARTITION_INFLIGHT_BYTES_MAX;
 use base::simulation::{Mark, Plant, mark, planted};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use coordinator::Marker;
 
 use crate::batch::{self, BatchError, BatchHeader};
@@ -126,7 +126,7 @@ impl LeaderState {
         &self,
         state: &PartitionState,
         retries: &PendingRetries,
-        batches: &[Bytes],
+        batches: &mut [Bytes],
         wall: Wall,
     ) -> Result<Vec<Staged>, StageError> {
         let leader_epoch = state.leader_epoch(self.term).ok_or(StageError::NotLeading)?;
@@ -140,8 +140,14 @@ impl LeaderState {
         self.check_sequences(state, retries, &headers, wall)?;
         let mut next_offset = self.next_offset;
         let mut out = Vec::with_capacity(batches.len());
-        for (batch, header) in batches.iter().zip(headers) {
-            let data = batch::patch(batch, next_offset, leader_epoch)?;
+        for (batch, header) in batches.iter_mut().zip(headers) {
+            let mut own = BytesMut::from(std::mem::take(batch));
+            if own.capacity() > own.len() {
+                // The cache counts only the batch, and not the larger buffer that it would keep alive.
+                own = BytesMut::from(&own[..]);
+            }
+            *batch = batch::place(own, next_offset, leader_epoch);
+            let data = batch.clone();
             let last_offset = next_offset + i64::from(header.last_offset_delta);
             out.push(Staged { data, base_offset: next_offset, last_offset });
             next_offset = last_offset + 1;
@@ -233,8 +239,9 @@ impl LeaderState {
                     fresh = true;
                     if header.has_producer() {
                         self.transactions.check(transactions, header)?;
-                        let state = ProducerState::record(past.cloned(), header);
-                        ahead.insert(id, state);
+                        if headers.len() > 1 {
+                            ahead.insert(id, ProducerState::record(past.cloned(), header));
+                        }
                     }
                 }
                 Verdict::Duplicate { base_offset, last_offset } => {
@@ -275,12 +282,16 @@ impl LeaderState {
             self.transactions.marker_staged(state.transactions.as_deref(), &marker, staged.base_offset);
         } else if header.has_producer() {
             let id = header.producer_id;
-            let (past, count) = match self.producers.remove(&id) {
-                Some(producer) => (Some(producer.state), producer.batches),
-                None => (state.producers.get(id).cloned(), 0),
-            };
-            self.producers
-                .insert(id, InFlightProducer { state: ProducerState::record(past, header), batches: count + 1 });
+            match self.producers.get_mut(&id) {
+                Some(producer) => {
+                    producer.state.push(header);
+                    producer.batches += 1;
+                }
+                None => {
+                    let state = ProducerState::record(state.producers.get(id).cloned(), header);
+                    self.producers.insert(id, InFlightProducer { state, batches: 1 });
+                }
+            }
         }
     }
 

@@ -184,6 +184,14 @@ impl Partition {
     /// # Errors
     /// See [`StageError`]; for a request of several batches that is partly a retry, `OutOfOrderSequence`.
     pub fn stage(&self, batches: &[Bytes], wall: Wall) -> Result<Vec<Staged>, StageError> {
+        self.stage_in_place(&mut batches.to_vec(), wall)
+    }
+
+    /// Like [`Partition::stage`], but sets the offsets in `batches`. That saves the copy of each batch whose memory is not shared.
+    ///
+    /// # Errors
+    /// The same, and the batches are then unchanged.
+    pub fn stage_in_place(&self, batches: &mut [Bytes], wall: Wall) -> Result<Vec<Staged>, StageError> {
         let leader = self.leader.as_ref().ok_or(StageError::NotLeading)?;
         leader.stage(&self.state, &self.retries, batches, wall)
     }

@@ -12,7 +12,7 @@ use crate::batch::BatchHeader;
 use crate::limits::PRODUCER_BATCHES_KEPT;
 
 /// One producer's recent past in one partition.
-#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub(crate) struct ProducerState {
     #[n(0)]
     pub(crate) epoch: i16,
@@ -85,21 +85,29 @@ impl ProducerState {
 
     /// Takes a batch that was accepted, whose header carries its final offset, into the past.
     pub(crate) fn record(past: Option<ProducerState>, header: &BatchHeader) -> ProducerState {
-        let mut state = match past {
-            Some(state) if state.epoch == header.producer_epoch => state,
-            _ => ProducerState { epoch: header.producer_epoch, batches: VecDeque::new(), last_timestamp: None },
-        };
-        state.last_timestamp = Some(header.max_timestamp);
-        if state.batches.len() >= PRODUCER_BATCHES_KEPT {
-            state.batches.pop_front();
+        let mut state = past.unwrap_or_default();
+        state.push(header);
+        state
+    }
+
+    /// Like [`ProducerState::record`], in place.
+    pub(crate) fn push(&mut self, header: &BatchHeader) {
+        if self.epoch != header.producer_epoch {
+            self.epoch = header.producer_epoch;
+            self.batches.clear();
         }
-        state.batches.push_back(ProducedBatch {
+        self.last_timestamp = Some(header.max_timestamp);
+        if self.batches.len() >= PRODUCER_BATCHES_KEPT {
+            self.batches.pop_front();
+        }
+        // Each partition keeps this for each producer, so it gets no spare room.
+        self.batches.reserve_exact(1);
+        self.batches.push_back(ProducedBatch {
             base_sequence: header.base_sequence,
             last_sequence: last_sequence(header),
             base_offset: header.base_offset,
             last_offset: header.last_offset(),
         });
-        state
     }
 
     /// Sequence of the first of the last `count` batches, or of the first one that is remembered.
@@ -184,15 +192,12 @@ impl ProducerTable {
     /// Takes in an applied batch; the same log gives the same table everywhere, what is forgotten included. A batch of a
     /// transaction keeps its producer until [`ProducerTable::release`].
     pub(crate) fn apply(&mut self, header: &BatchHeader) {
-        let past = self.producers.remove(&header.producer_id);
-        if let Some(past) = &past {
-            self.by_age.remove(&past.last_offset());
-        }
-        let state = ProducerState::record(past, header);
+        let state = self.producers.entry(header.producer_id).or_default();
+        self.by_age.remove(&state.last_offset());
+        state.push(header);
         if !header.is_transactional() {
             self.by_age.insert(state.last_offset(), header.producer_id);
         }
-        self.producers.insert(header.producer_id, state);
         self.forget_oldest();
     }
 

@@ -313,17 +313,19 @@ impl Reader {
         if offset >= end || offset < self.log_start_offset {
             return 0;
         }
+        if self.tail.front().is_some_and(|batch| batch.base_offset <= offset) {
+            return sum_until(enough, self.tail_between(offset, end).map(|batch| batch.data.len()));
+        }
         if self.archived_range(offset).is_some() {
             return enough;
         }
-        let mut sum = 0;
-        for place in self.index.places_from(offset).take_while(|place| place.base_offset < end) {
-            sum += place.bytes as usize;
-            if sum >= enough {
-                break;
-            }
-        }
-        sum
+        sum_until(
+            enough,
+            self.index
+                .places_from(offset)
+                .take_while(|place| place.base_offset < end)
+                .map(|place| place.bytes as usize),
+        )
     }
 
     /// Decides a fetch of about `bytes_max` bytes from `offset`; with `min_one`, one batch comes however large.
@@ -389,11 +391,20 @@ impl Reader {
         }
     }
 
+    /// Most consumers are near the end, where a binary search would only miss the processor's cache.
+    fn tail_between(&self, offset: i64, end: i64) -> impl Iterator<Item = &CommittedBatch> {
+        let is_consumed = |batch: &CommittedBatch| batch.last_offset < offset;
+        let first = match self.tail.iter().rev().take(8).position(is_consumed) {
+            Some(unread) => self.tail.len() - unread,
+            None => self.tail.partition_point(is_consumed),
+        };
+        self.tail.range(first..).take_while(move |batch| batch.base_offset < end)
+    }
+
     fn tail_from(&self, offset: i64, end: i64, bytes_max: usize, min_one: bool) -> Vec<Bytes> {
-        let first = self.tail.partition_point(|batch| batch.last_offset < offset);
         let mut out: Vec<Bytes> = Vec::new();
         let mut bytes = 0usize;
-        for batch in self.tail.range(first..).take_while(|batch| batch.base_offset < end) {
+        for batch in self.tail_between(offset, end) {
             bytes = bytes.saturating_add(batch.data.len());
             let insist = out.is_empty() && min_one;
             if (bytes > bytes_max && !insist) || out.len() >= FETCH_BATCHES_MAX {
@@ -530,6 +541,17 @@ impl Reader {
             _ => EpochCheck::Current,
         }
     }
+}
+
+fn sum_until(enough: usize, sizes: impl Iterator<Item = usize>) -> usize {
+    let mut sum = 0;
+    for size in sizes {
+        sum += size;
+        if sum >= enough {
+            break;
+        }
+    }
+    sum
 }
 
 enum EpochCheck {

@@ -39,7 +39,7 @@ use crate::limits::STEP_DOWN_HOLD;
 use crate::node::directory::replica_on;
 use crate::origin::{Internal, Origin};
 use crate::replicas::CoordinatorRequest;
-use crate::{Effect, EngineId, Event, Outcome, Reply, Request, RequestError, Target};
+use crate::{Effect, EngineId, Event, Outcome, Produce, Reply, Request, RequestError, Target};
 
 /// A node that has been silent for this long gets no new replicas. It is a few [`crate::limits::GOSSIP_INTERVAL`]s.
 const BIRTH_SILENCE: Millis = Millis(500);
@@ -91,7 +91,7 @@ struct Pending {
 #[derive(Default)]
 pub(crate) struct Requests {
     next: u64,
-    pending: BTreeMap<u64, Pending>,
+    pending: BTreeMap<u64, Box<Pending>>,
     queued: BTreeSet<u64>,
     /// Writes that came during recovery. They wait for a tick, and later ones must not overtake them.
     early_writes: Vec<u64>,
@@ -141,7 +141,28 @@ impl Requests {
     }
 }
 
+/// Returns the request if it has records, and leaves a copy without them in its place.
+fn take_write(request: &mut Request) -> Option<Request> {
+    let take = |produce: &mut Produce| Produce { batches: std::mem::take(&mut produce.batches), ..*produce };
+    Some(match request {
+        Request::Produce(produce) => Request::Produce(take(produce)),
+        Request::ProduceInTransaction { produce, transaction } => {
+            Request::ProduceInTransaction { produce: take(produce), transaction: transaction.clone() }
+        }
+        Request::Fenced { guest, request } => {
+            Request::Fenced { guest: *guest, request: Box::new(take_write(request)?) }
+        }
+        _ => return None,
+    })
+}
+
 impl NodeCore {
+    /// Further requests are refused when these reach [`REQUESTS_PENDING_MAX`].
+    #[must_use]
+    pub fn pending_requests(&self) -> usize {
+        self.requests.pending.len()
+    }
+
     pub(crate) fn on_request(&mut self, id: RequestId, deadline: Mono, target: Target, request: Request) {
         let (target, request) = match (target, request) {
             // A barrier is a read point of the leader that is then waited for here.
@@ -176,7 +197,7 @@ impl NodeCore {
         self.submit(Client::Internal(what), deadline, target, request);
     }
 
-    fn submit(&mut self, client: Client, deadline: Mono, target: Target, request: Request) {
+    fn submit(&mut self, client: Client, deadline: Mono, target: Target, mut request: Request) {
         self.requests.next += 1;
         let key = self.requests.next;
         if target == Target::Here
@@ -190,22 +211,30 @@ impl NodeCore {
                 }
             }
         }
+        // A client's write is never tried again. Its batches move on, so that their partition need not copy them.
+        let write = match (target, client, self.stage) {
+            (Target::Here, Client::Request(_), Stage::Running) => take_write(&mut request),
+            _ => None,
+        };
         let pending = Pending {
             client,
             deadline,
             target,
             request,
             command: None,
-            wait: Wait::Queued,
+            wait: if write.is_some() { Wait::Executing } else { Wait::Queued },
             sends: Vec::new(),
             unanswered: 0,
             tried: false,
             busy: None,
         };
-        let previous = self.requests.pending.insert(key, pending);
+        let previous = self.requests.pending.insert(key, Box::new(pending));
         assert!(previous.is_none(), "the key of a request is never reused");
         self.requests.deadlines.insert((deadline, key));
-        self.begin(key);
+        match write {
+            Some(write) => self.execute(Origin::Local(key), write, None),
+            None => self.begin(key),
+        }
     }
 
     /// Takes a queued request as far as it gets now.
@@ -243,12 +272,6 @@ impl NodeCore {
         let request = pending.request.clone();
         let command = pending.command;
         let target = pending.target;
-        if let (Target::Here, Client::Request(_), Request::Produce(produce)) =
-            (target, &pending.client, &mut pending.request)
-        {
-            // It is never tried again, and its partition takes a copy. So the client's whole frame can go now.
-            produce.batches.clear();
-        }
         match target {
             Target::Here => self.execute_pending(key, request, command),
             Target::Node(node) if node == self.me() => self.execute_pending(key, request, command),
@@ -293,7 +316,7 @@ impl NodeCore {
         }
         match request {
             Request::Command(body) => self.propose_command(Some(origin), command, body),
-            Request::Produce(produce) => self.produce(origin, &produce),
+            Request::Produce(mut produce) => self.produce(origin, &mut produce),
             Request::Fenced { guest, request } => self.execute_fenced(origin, guest, *request),
             Request::ReadLog(read) => self.with_replicas(|replicas, _| replicas.read_log(origin, &read)),
             Request::Status => self.answer_for_all(origin, &request, Reply::Status(Box::new(self.status()))),
@@ -550,7 +573,7 @@ impl NodeCore {
             && index <= self.replicas.metadata.applied
         {
             self.requests.applied.pop_first();
-            if let Some(Pending { wait: Wait::Applied { reply, .. }, .. }) = self.requests.pending.get(&key) {
+            if let Some(Wait::Applied { reply, .. }) = self.requests.pending.get(&key).map(|pending| &pending.wait) {
                 self.finish(key, Ok(reply.clone()));
             }
         }

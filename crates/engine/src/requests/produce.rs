@@ -15,7 +15,7 @@ use crate::{Produce, Reply, RequestError};
 
 impl NodeCore {
     /// Proposes the records to their partition, or answers with a refusal.
-    pub(super) fn produce(&mut self, origin: Origin, produce: &Produce) {
+    pub(super) fn produce(&mut self, origin: Origin, produce: &mut Produce) {
         if let Err(reason) = self.try_produce(origin, produce) {
             self.not_taken(origin, produce, reason);
         }
@@ -27,7 +27,7 @@ impl NodeCore {
         self.answer(origin, outcome);
     }
 
-    pub(super) fn try_produce(&mut self, origin: Origin, produce: &Produce) -> Result<(), NotTaken> {
+    pub(super) fn try_produce(&mut self, origin: Origin, produce: &mut Produce) -> Result<(), NotTaken> {
         let group = produce.group;
         if !self.replicas.is_active(group) {
             return Err(NotTaken::Refused(ProposeError::NotLeader));

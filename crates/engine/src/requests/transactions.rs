@@ -42,9 +42,9 @@ fn bytes(produce: &Produce) -> usize {
 }
 
 impl NodeCore {
-    pub(super) fn produce_in_transaction(&mut self, write: TransactionalWrite) {
+    pub(super) fn produce_in_transaction(&mut self, mut write: TransactionalWrite) {
         let origin = write.origin;
-        let produce = &write.produce;
+        let produce = &mut write.produce;
         if let Some(refusal) = write.guest.and_then(|guest| self.stale_guest(guest)) {
             return self.answer(origin, Err(refusal));
         }

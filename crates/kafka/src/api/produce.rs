@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use auth::acl::ResourceType;
 use base::limits::PRODUCER_ID_RESERVED_MAX;
@@ -18,7 +18,7 @@ use kafka_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, ProduceResponse,
     TopicProduceResponse,
 };
-use kafka_protocol::messages::{BrokerId, ProduceRequest};
+use kafka_protocol::messages::{BrokerId, ProduceRequest, TopicName};
 use metadata::TopicRecord;
 use stream::topic::{WriteRefused, WriteRules};
 use stream::{BatchError, BatchHeader, batch};
@@ -38,6 +38,8 @@ const TOPIC_IDS_SINCE: i16 = 13;
 const JOINS_SINCE: i16 = 12;
 /// The first version in which a refusal names the partition's leader.
 const LEADERS_SINCE: i16 = 10;
+/// A connection sends no responses while its request waits, so this stays far below the timeouts of clients.
+const CONGESTION_WAIT_MAX: Duration = Duration::from_secs(2);
 const NOT_FOUND: &str = "this topic or partition does not exist";
 
 /// The outcome for one partition.
@@ -88,6 +90,9 @@ struct TopicWrite<'a> {
 
 /// Checks everything and hands it to the engine before it returns, so that the requests of a connection keep their
 /// order; partitions do not wait for each other.
+///
+/// The batches are copied while they are in the processor's cache, and nothing refers to the frame afterwards. The next frame can
+/// therefore reuse its memory, and the core sets the offsets without another copy.
 pub(crate) async fn start(
     call: Arc<Call>,
     context: Context,
@@ -104,6 +109,7 @@ pub(crate) async fn start(
     let mut topics = Vec::with_capacity(request.topic_data.len());
     let mut record_errors_left = RECORD_ERRORS_MAX;
     let mut turn = Instant::now();
+    let wait_until = tokio::time::Instant::now() + CONGESTION_WAIT_MAX;
     for topic in request.topic_data {
         let reference = TopicRef::of(&topic.name, topic.topic_id, context.version, TOPIC_IDS_SINCE);
         let write = acks.clone().and_then(|acks| {
@@ -114,7 +120,12 @@ pub(crate) async fn start(
         let mut partitions = Vec::with_capacity(topic.partition_data.len());
         for data in topic.partition_data {
             partitions.push(match &write {
-                Ok(write) => write_partition(write, data, &mut record_errors_left),
+                Ok(write) => {
+                    if let Ok(group) = partition_of(write.topic, data.index) {
+                        await_room(&call, group, wait_until).await;
+                    }
+                    write_partition(write, data, &mut record_errors_left)
+                }
                 Err(refused) => failed(data.index, None, refused.clone()),
             });
             if turn.elapsed() > TURN {
@@ -122,7 +133,8 @@ pub(crate) async fn start(
                 turn = Instant::now();
             }
         }
-        topics.push((TopicProduceResponse::default().with_name(topic.name).with_topic_id(topic.topic_id), partitions));
+        let name = TopicName(topic.name.to_string().into());
+        topics.push((TopicProduceResponse::default().with_name(name).with_topic_id(topic.topic_id), partitions));
     }
     async move {
         let response = respond(&call, topics).await;
@@ -184,6 +196,15 @@ fn failed(index: i32, group: Option<GroupId>, refused: Failure) -> PartitionWrit
     })
 }
 
+async fn await_room(call: &Call, group: GroupId, until: tokio::time::Instant) {
+    while let Some(relief) = call.broker.congestion(group)
+        && tokio::time::Instant::now() < until
+    {
+        // After that time the engine decides whether it has room.
+        let _ = tokio::time::timeout_at(until, relief).await;
+    }
+}
+
 fn writable<'a>(view: &'a View, topic: &TopicRef) -> Result<&'a TopicRecord, Failure> {
     match (view.topic(topic), view.name(topic).map_or(Ok(()), |name| view.metadata.check_writable(name))) {
         (Err(error @ ResponseError::TopicAuthorizationFailed), _) => Err(refusal(error, NOT_AUTHORIZED)),
@@ -238,7 +259,7 @@ fn write_partition(
         let error = ResponseError::TransactionalIdAuthorizationFailed;
         return failed(index, Some(group), refusal(error, "a transactional batch needs a transactional id"));
     }
-    let produce = Produce { group, acks, batches: vec![batch] };
+    let produce = Produce { group, acks, batches: vec![Bytes::copy_from_slice(&batch)] };
     let request = match transaction.filter(|_| transactional) {
         Some(transaction) => Request::ProduceInTransaction { produce, transaction: transaction.clone() },
         None => Request::Produce(produce),

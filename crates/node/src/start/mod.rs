@@ -101,6 +101,7 @@ impl NodeResources {
         let (metadata, view) = watch::channel(Arc::new(Metadata::default()));
         let handle = NodeHandle {
             engines,
+            congestion: queues.iter().map(|_| Default::default()).collect(),
             queues: queues.into(),
             views: Arc::default(),
             shared: Arc::default(),

@@ -139,7 +139,7 @@ const EFFECTS: &[Effect] = &[
     effect(
         SEGMENT_BYTES,
         "log.segment.bytes",
-        "Records are deleted together with up to this much of others. Values below 4 MiB count as 4 MiB, larger ones as \
+        "Records are deleted together with up to this much of others. Values below 4 MiB may count as 4 MiB, and those above 64 MiB as \
          64 MiB.",
     ),
     effect(

@@ -34,6 +34,7 @@ mod log_space;
 mod lost_files;
 mod main_job;
 mod manual;
+mod many_partitions;
 mod metrics;
 mod operate;
 mod producers;

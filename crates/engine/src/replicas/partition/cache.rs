@@ -25,7 +25,7 @@ impl CacheBudget {
     /// The last entry that each partition has to give up. They give up some more than `bytes_max` demands, so that this is rare.
     pub fn evict(&mut self, bytes_max: u64) -> BTreeMap<GroupId, u64> {
         let mut evicted = BTreeMap::new();
-        let left = if self.total > bytes_max { bytes_max - bytes_max / 128 } else { bytes_max };
+        let left = if self.total > bytes_max { bytes_max - bytes_max / 16 } else { bytes_max };
         while self.total > left
             && let Some((group, index, bytes)) = self.entries.pop_front()
         {

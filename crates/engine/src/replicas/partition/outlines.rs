@@ -32,6 +32,10 @@ impl Outlines {
         }
     }
 
+    pub fn first_index(&self) -> Option<u64> {
+        self.entries.front().map(Outline::index)
+    }
+
     /// Those of `low..=high`, as far as they go; none unless the first is there.
     pub fn range(&self, low: u64, high: u64) -> Vec<Outline> {
         let Some(skipped) = self.entries.front().and_then(|first| low.checked_sub(first.index())) else {

@@ -37,7 +37,7 @@ pub(crate) enum NotTaken {
 impl Replicas {
     /// Assigns offsets to the batches, proposes them, and registers the request for its answer. This node must lead the
     /// partition.
-    pub fn produce(&mut self, origin: Origin, produce: &Produce, now: Now) -> Result<(), NotTaken> {
+    pub fn produce(&mut self, origin: Origin, produce: &mut Produce, now: Now) -> Result<(), NotTaken> {
         let group = produce.group;
         let replica = self.groups.get_mut(&group).ok_or(NotTaken::Refused(ProposeError::UnknownGroup))?;
         let bytes: usize = produce.batches.iter().map(bytes::Bytes::len).sum();
@@ -57,7 +57,7 @@ impl Replicas {
         let staged = if self.metadata.is_restoring(group) {
             partition.stage_restored(&produce.batches)
         } else {
-            partition.stage(&produce.batches, now.wall)
+            partition.stage_in_place(&mut produce.batches, now.wall)
         };
         let staged = match staged {
             Ok(staged) => staged,

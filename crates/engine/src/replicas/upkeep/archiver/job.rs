@@ -223,9 +223,15 @@ impl Job {
         Some(partition.outlines.range(self.next_index(), self.target)).filter(|outlines| !outlines.is_empty())
     }
 
-    fn read_for(&mut self, step: Step) -> Step {
+    /// Only a copy needs the entries whose outlines are in memory.
+    fn read_for(&mut self, cx: &Context<'_>, step: Step) -> Step {
         assert!(self.next_index() <= self.target, "a job reads only up to its target");
-        self.store(StorageOp::ReadWal { reader: self.reader(), low: self.next_index(), high: self.target });
+        let low = self.next_index();
+        let high = match cx.partition(self.group).and_then(|(_, partition)| partition.outlines.first_index()) {
+            Some(outlined) if outlined > low && step != Step::Reading(Written::Copy) => self.target.min(outlined - 1),
+            _ => self.target,
+        };
+        self.store(StorageOp::ReadWal { reader: self.reader(), low, high });
         step
     }
 
@@ -239,7 +245,7 @@ impl Job {
     fn skip_next(&mut self, cx: &Context<'_>) -> Result<Step, Stop> {
         match self.outlines(cx) {
             Some(outlines) => self.skip(cx, &outlines),
-            None => Ok(self.read_for(Step::SkippingDeleted)),
+            None => Ok(self.read_for(cx, Step::SkippingDeleted)),
         }
     }
 
@@ -318,7 +324,7 @@ impl Job {
         {
             return self.index(outlines);
         }
-        Ok(self.read_for(Step::Reading(written)))
+        Ok(self.read_for(cx, Step::Reading(written)))
     }
 
     fn index(&mut self, outlines: Vec<Outline>) -> Result<Step, Stop> {
