@@ -261,6 +261,7 @@ soak-sim: simulator
 		$(call simulate,20,--seconds 30 --background --batch); \
 		$(call simulate,20,--seconds 60 --clients 0 --background --sleep); \
 		$(call simulate,20,--seconds 30 --clients 1 --background --volumes); \
+		$(call simulate,20,--seconds 30 --clients 1 --background --links); \
 		$(call simulate,20,--seconds 30 --background --transactions); \
 		$(call simulate,50,--seconds 30 --background --queries --compaction --transactions); \
 	done; nodes=12; $(call simulate,20,--seconds 30 --clients 4); exit $$failed
@@ -307,6 +308,13 @@ bench-paths:
 		apt-get install -y -q --no-install-recommends $$program || exit; done
 	$(CARGO) build --profile $(BUILD_PROFILE) -p entrance -p guestnet --examples
 	PATH=$(TARGET_DIR)/passt/bin:$$PATH scripts/bench-paths $(dir $(BUILT))examples $(PARTS)
+
+## make bench-links   a link's rate beside that of a producer, its lag, and the time of a promotion
+.PHONY: bench-links
+bench-links: setup
+	@scripts/setup --tests
+	$(BUILD_DIST)
+	MUSTER_BIN=$(DIST) $(CARGO) run -p testkit --example links
 
 ## make bench-volumes   replicated volumes beside Ceph, qemu-nbd and a partition; or parts: PARTS="rates faults"
 .PHONY: bench-volumes

@@ -1,6 +1,7 @@
 """The dialogs for the most common actions, and the views of schemas, images, backups, secrets and webhooks."""
 
 import base64
+import contextlib
 import json
 import shutil
 import time
@@ -8,7 +9,7 @@ import time
 import pytest
 from playwright.sync_api import expect
 
-from nodes import free_address, wait_until
+from nodes import Cluster, free_address, wait_until
 from tab import ESCAPED, HOSTILE, button, figure, rows
 
 
@@ -74,7 +75,7 @@ def test_an_invitation_has_the_chosen_role(cluster, console):
 @pytest.mark.long
 def test_views_full_and_broken(own_cluster, visit, tmp_path):
     console, call = visit(own_cluster.nodes[0].url), own_cluster.call
-    for view in ["schemas", "images", "secrets", "webhooks"]:
+    for view in ["schemas", "images", "secrets", "links", "webhooks"]:
         expect(console.open(view).get_by_text(f"No {view}")).to_be_visible()
     schema = json.dumps({"type": "record", "name": "Order", "fields": [{"name": "item", "type": "string"}]})
     subject = f"{console.url}/schema-registry/subjects/orders-value/versions"
@@ -165,3 +166,17 @@ def test_views_open_within_a_second_with_many_partitions(own_cluster, visit):
     medians = {path: sorted(times)[2] for path, times in seconds.items()}
     print(medians)
     assert max(medians.values()) <= 1
+
+
+@pytest.mark.long
+def test_a_link_is_created_and_promoted(own_cluster, visit, tmp_path_factory):
+    with contextlib.closing(Cluster(tmp_path_factory.mktemp("source"), 1)) as source:
+        source.start()
+        source.call("topic.create", name="orders")
+        console = visit(own_cluster.nodes[0].url)
+        links = rows(console.open("links"), "Links")
+        console.act("Create link", **{"name": "old", "from": source.nodes[0].kafka})
+        expect(links).to_contain_text(["Ready"])
+        console.check("links")
+        console.act("Promote")
+        expect(links).to_contain_text(["Promoted"])

@@ -13,6 +13,7 @@ import { Images } from "./images/Images";
 import { Job } from "./jobs/Job";
 import { Jobs } from "./jobs/Jobs";
 import { Keys } from "./keys/Keys";
+import { Links } from "./links/Links";
 import { Schema, Schemas } from "./schemas/Schemas";
 import { Secrets } from "./secrets/Secrets";
 import { Sql } from "./sql/Sql";
@@ -115,6 +116,7 @@ export const views: View[] = [
   },
   { path: "backups", title: "Backups", icon: "backups", section: "Manage", needs: "backup.status", list: Backups },
   { path: "secrets", title: "Secrets", icon: "secrets", section: "Manage", needs: "secret.list", list: Secrets },
+  { path: "links", title: "Links", icon: "links", section: "Manage", needs: "link.list", list: Links },
   { path: "webhooks", title: "Webhooks", icon: "webhooks", section: "Manage", needs: "webhook.list", list: Webhooks },
   { path: "audit", title: "Audit", icon: "audit", section: "Manage", needs: "audit.list", list: Audit },
 ];

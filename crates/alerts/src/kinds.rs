@@ -35,6 +35,8 @@ pub(crate) const CHECKS: &[fn(&Facts<'_>) -> Vec<Alert>] = &[
     workloads::beam_problems,
     workloads::damaged_records,
     workloads::failing_webhooks,
+    blocked_links,
+    outrun_links,
 ];
 
 /// There is at most one alert of a `kind` about a `subject`.
@@ -159,4 +161,33 @@ fn overdue_backup(facts: &Facts<'_>) -> Vec<Alert> {
     };
     let remedy = "see `muster backup status`, and whether the schedule's node runs";
     vec![alert("backup_overdue", "cluster", Critical, &summary, remedy)]
+}
+
+fn blocked_links(facts: &Facts<'_>) -> Vec<Alert> {
+    let blocked = facts.metadata.links.iter().filter(|(_, link)| link.problems().next().is_some());
+    let alerts = blocked.map(|(name, link)| {
+        let severity = if link.stops().next().is_some() { Critical } else { Warning };
+        alert(
+            "link_blocked",
+            name,
+            severity,
+            &format!("link {name} cannot copy everything"),
+            &format!("`muster link status {name}` says why"),
+        )
+    });
+    alerts.collect()
+}
+
+fn outrun_links(facts: &Facts<'_>) -> Vec<Alert> {
+    const SHOWN_FOR: base::Millis = base::Millis(24 * 3_600_000);
+    let outrun = facts
+        .metadata
+        .links
+        .iter()
+        .filter(|(_, link)| link.phase.copies() && link.missed_at.is_some_and(|at| facts.now < at.plus(SHOWN_FOR)));
+    let alerts = outrun.map(|(name, _)| {
+        let summary = format!("the source of link {name} deleted records before they were copied");
+        alert("link_missed_records", name, Warning, &summary, &format!("`muster link status {name}` says which"))
+    });
+    alerts.collect()
 }

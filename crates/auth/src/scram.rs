@@ -1,4 +1,4 @@
-//! SCRAM (RFC 5802, RFC 7677, KIP-84): what is stored of a password, and the server's side of a login.
+//! SCRAM (RFC 5802, RFC 7677, KIP-84): what is stored of a password, and both sides of a login.
 //!
 //! As in Apache Kafka, names and passwords are used as UTF-8 without normalization, and there is no channel binding.
 
@@ -54,6 +54,13 @@ impl ScramMechanism {
         hmac::sign(&hmac::Key::new(self.algorithms().0, key), data).as_ref().to_vec()
     }
 
+    fn salted(self, password: &str, salt: &[u8], iterations: u32) -> Vec<u8> {
+        let mut salted = vec![0; self.key_bytes()];
+        let rounds = NonZeroU32::new(iterations).unwrap_or(NonZeroU32::MIN);
+        pbkdf2::derive(self.algorithms().1, rounds, salt, password.as_bytes(), &mut salted);
+        salted
+    }
+
     fn hash(self, data: &[u8]) -> Vec<u8> {
         digest::digest(self.algorithms().0.digest_algorithm(), data).as_ref().to_vec()
     }
@@ -88,10 +95,7 @@ pub enum CredentialError {
 
 impl ScramCredential {
     fn derive(mechanism: ScramMechanism, password: &str, salt: &[u8], iterations: u32) -> ScramCredential {
-        let mut salted = vec![0; mechanism.key_bytes()];
-        let rounds = NonZeroU32::new(iterations).unwrap_or(NonZeroU32::MIN);
-        pbkdf2::derive(mechanism.algorithms().1, rounds, salt, password.as_bytes(), &mut salted);
-        ScramCredential::with_keys(mechanism, &salted, salt, iterations)
+        ScramCredential::with_keys(mechanism, &mechanism.salted(password, salt, iterations), salt, iterations)
     }
 
     fn with_keys(mechanism: ScramMechanism, salted: &[u8], salt: &[u8], iterations: u32) -> ScramCredential {
@@ -290,6 +294,55 @@ impl Challenge {
             return Err(ScramError::WrongProof);
         }
         Ok(format!("v={}", BASE64.encode(&mechanism.hmac(server_key, transcript.as_bytes()))))
+    }
+}
+
+/// The client's side of a login.
+pub struct ScramClient {
+    mechanism: ScramMechanism,
+    bare: String,
+    nonce: String,
+}
+
+impl ScramClient {
+    #[must_use]
+    pub fn new(mechanism: ScramMechanism, user: &str, random: &[u8]) -> ScramClient {
+        let nonce = HEXLOWER.encode(random);
+        ScramClient { mechanism, bare: format!("n={},r={nonce}", user.replace('=', "=3D").replace(',', "=2C")), nonce }
+    }
+
+    #[must_use]
+    pub fn first(&self) -> String {
+        format!("n,,{}", self.bare)
+    }
+
+    /// Returns the client's final message, and the one with which a server that knows the password answers.
+    ///
+    /// # Errors
+    /// The challenge is malformed, or belongs to another login.
+    pub fn prove(&self, password: &str, challenge: &[u8]) -> Result<(String, String), ScramError> {
+        let mechanism = self.mechanism;
+        let challenge = text(challenge)?;
+        let mut fields = challenge.split(',');
+        let nonce = attribute(fields.next(), "r=")?;
+        let salt = BASE64.decode(attribute(fields.next(), "s=")?.as_bytes()).map_err(|_| ScramError::Malformed)?;
+        let iterations = attribute(fields.next(), "i=")?.parse().map_err(|_| ScramError::Malformed)?;
+        if !nonce.starts_with(&self.nonce) || !ITERATIONS.contains(&iterations) {
+            return Err(ScramError::Malformed);
+        }
+        let salted = mechanism.salted(password, &salt, iterations);
+        let keys = ScramCredential::with_keys(mechanism, &salted, &salt, iterations);
+        let signed = format!("c=biws,r={nonce}");
+        let transcript = format!("{},{challenge},{signed}", self.bare);
+        let signature = mechanism.hmac(&keys.stored_key, transcript.as_bytes());
+        let proof: Vec<u8> = mechanism
+            .hmac(&salted, b"Client Key")
+            .iter()
+            .zip(signature)
+            .map(|(key, signature)| key ^ signature)
+            .collect();
+        let answer = BASE64.encode(&mechanism.hmac(&keys.server_key, transcript.as_bytes()));
+        Ok((format!("{signed},p={}", BASE64.encode(&proof)), format!("v={answer}")))
     }
 }
 

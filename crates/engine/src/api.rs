@@ -296,6 +296,14 @@ pub enum Request {
         #[n(1)]
         request: volume::Request,
     },
+    /// A link reads or changes one of its partitions; target `Leader(group)` or `Here`. From cluster version 5 on.
+    #[n(25)]
+    Mirror {
+        #[n(0)]
+        group: GroupId,
+        #[n(1)]
+        request: stream::mirror::MirrorRequest,
+    },
     /// The producers that this node's replica of a partition remembers; target `Here`.
     #[n(17)]
     Producers {
@@ -474,6 +482,8 @@ pub enum Reply {
     VmsRenewed(#[n(0)] Vec<StartId>),
     #[n(24)]
     Volume(#[n(0)] volume::Reply),
+    #[n(25)]
+    Mirror(#[n(0)] stream::mirror::MirrorStatus),
 }
 
 /// One task of a node's supervision tree.

@@ -62,7 +62,7 @@ fn is_routine(event: &Event) -> bool {
     match event {
         Event::Disk { .. }
         | Event::Image { .. }
-        | Event::Request { request: Request::Produce(_) | Request::Volume { .. }, .. } => true,
+        | Event::Request { request: Request::Produce(_) | Request::Volume { .. } | Request::Mirror { .. }, .. } => true,
         Event::Peer { messages, .. } => messages.iter().all(replicates),
         _ => false,
     }

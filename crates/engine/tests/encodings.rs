@@ -53,6 +53,7 @@ fn requests() {
             group,
             request: volume::Request::Query { seen: 4, query: volume::Query::Scan { since: 2, extent: 3 } },
         },
+        Request::Mirror { group, request: stream::mirror::MirrorRequest::Append(batches.clone()) },
         Request::ReplicaSizes,
         Request::Quorum,
         Request::RenewVms(starts()),
@@ -73,7 +74,7 @@ fn requests() {
         Request::ProduceInTransaction { .. } | Request::EndTransaction { .. } | Request::Producers { .. } => V3,
         Request::ReplicaSizes | Request::Quorum | Request::RenewVms(_) => V3,
         Request::KeepLease { .. } | Request::ConsensusStats { .. } => V2,
-        Request::Volume { .. } => base::ClusterVersion::V5,
+        Request::Volume { .. } | Request::Mirror { .. } => base::ClusterVersion::V5,
         Request::Fenced { .. } => base::ClusterVersion::V4,
         _ => V1,
     };
@@ -158,6 +159,7 @@ fn replies() {
         Reply::Quorum(quorum()),
         Reply::VmsRenewed(starts()),
         Reply::Volume(volume::Reply { index: 4, body: volume::Body::Size(256) }),
+        Reply::Mirror(stream::mirror::MirrorStatus { start: 1, end: 2, mark: None }),
         Reply::Producers(vec![stream::ActiveProducer {
             id: 5_000,
             epoch: 1,
@@ -170,7 +172,7 @@ fn replies() {
     let since = |reply: &Reply| match reply {
         Reply::RecordsDeleted { .. } | Reply::Groups(_) | Reply::Transactions(_) | Reply::Producers(_) => V3,
         Reply::ReplicaSizes(_) | Reply::Quorum(_) | Reply::VmsRenewed(_) => V3,
-        Reply::Volume(_) => base::ClusterVersion::V5,
+        Reply::Mirror(_) | Reply::Volume(_) => base::ClusterVersion::V5,
         Reply::LeaseKept { .. } | Reply::ConsensusStats(_) => V2,
         _ => V1,
     };
@@ -222,5 +224,29 @@ fn volumes() {
     let pull = Pull { extent: 1, since: 2, through: 5, reason: PullReason::Repair };
     let runs = contents.map(|content| Run { blocks: 300..301, content }).into();
     fixtures.value(V5, "part", &Message::Part(Part { pull, changed: 5, runs, digest: 6 }));
+    fixtures.finish();
+}
+
+#[test]
+fn mirrors() {
+    use stream::mirror::{MirrorRequest, MirrorState, SourceMark};
+    let mut fixtures = Fixtures::of(env!("CARGO_MANIFEST_DIR"), "mirrors");
+    let since = base::ClusterVersion::V5;
+    let following = MirrorState::Following(SourceMark {
+        epoch: 3,
+        current_at: base::Wall(4),
+        batch_epoch: Some(2),
+        first_start: Some(1),
+    });
+    fixtures.each(|_| since, &[following, MirrorState::Promoted]);
+    fixtures.each(
+        |_| since,
+        &[
+            MirrorRequest::Status,
+            MirrorRequest::Append(Vec::new()),
+            MirrorRequest::StartAt(5),
+            MirrorRequest::Set(following),
+        ],
+    );
     fixtures.finish();
 }

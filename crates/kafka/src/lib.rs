@@ -39,6 +39,7 @@ mod parts;
 mod quotas;
 mod shape;
 mod slow_checks;
+pub mod source;
 mod topics;
 mod versions;
 

@@ -105,6 +105,7 @@ impl Metadata {
                 self.create_topic(context, name, *topic_id, *partitions, *replication_factor, config)
             }
             Command::ConfigureTopic { name, changes, replace } => {
+                self.check_not_copied(name, changes, *replace)?;
                 self.configure_topic(context, name, changes, *replace)
             }
             Command::GrowTopic { name, partitions, replication_factor } => {
@@ -177,6 +178,7 @@ impl Metadata {
                 Ok(CommandResult::Done)
             }
             Command::ChangeSecrets { change } => self.change_secrets(context, change),
+            Command::ChangeLink { name, change } => self.change_link(context, name, change),
             Command::ChangeWebhook { name, change } => self.change_webhook(context, name, change),
             Command::ChangeBackups { change } => self.change_backups(context, change),
             Command::ChangeBeam { name, change } => self.change_beam(context, name, change),

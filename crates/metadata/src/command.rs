@@ -578,6 +578,14 @@ pub enum Command {
         #[n(0)]
         change: crate::SecretChange,
     },
+    /// Changes a link, or records its progress.
+    #[n(160)]
+    ChangeLink {
+        #[n(0)]
+        name: String,
+        #[n(1)]
+        change: crate::links::LinkChange,
+    },
     /// Creates or deletes a webhook, or records its progress.
     #[n(131)]
     ChangeWebhook {

@@ -75,6 +75,9 @@ pub const EVENTS: &[(&str, &str)] = &[
     ("volume.snapshot_created", "a snapshot is complete"),
     ("volume.snapshot_deleted", "a snapshot is gone"),
     ("volume.updated", "a volume has another number of replicas, or has moved to another node"),
+    ("link.created", "`muster link create`"),
+    ("link.missed", "the source of a link deleted records before they were copied"),
+    ("link.promoted", "the topics of a link have become writable"),
     ("webhook.created", "`muster webhook create`; the new webhook gets this event first"),
 ];
 
@@ -133,6 +136,7 @@ pub const FIELDS: &[(&str, &str)] = &[
     ("vm_id", "id of the VM"),
     ("vms_stopped", "number of VMs that ran elsewhere, or may have, and are stopped now"),
     ("volume", "name of the volume"),
+    ("link", "name of the link"),
     ("webhook", "name of the webhook"),
 ];
 

@@ -34,6 +34,7 @@ impl Metadata {
         if let Some(name) = parsed.dead_letter_topic.filter(|_| changes.iter().any(|(key, _)| key == DEAD_LETTER_TOPIC))
         {
             self.check_writable(&name)?;
+            self.check_unlinked(&name)?;
             if self.topics.get(&name).is_none_or(|topic| stream::topic::Compaction::of(&topic.config).is_some()) {
                 return Err(invalid(format!("the dead-letter topic {name} must exist, and must not be compacted")));
             }

@@ -35,6 +35,7 @@ mod jobs;
 mod kafka_access;
 mod kv;
 pub mod limits;
+pub mod links;
 mod nodes;
 mod offsets_topic;
 mod once;

@@ -8,6 +8,9 @@ pub const SECRETS_MAX: usize = 1_000;
 pub const SECRET_BYTES_MAX: usize = 32 << 10;
 /// Secrets of one VM.
 pub const VM_SECRETS_MAX: usize = 16;
+/// Links in a cluster.
+pub const LINKS_MAX: usize = 16;
+
 /// Webhooks in a cluster.
 pub const WEBHOOKS_MAX: usize = 32;
 

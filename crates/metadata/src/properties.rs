@@ -13,6 +13,7 @@ use compute::{VOLUMES_MAX, VmReportEvent, VolumeChange};
 
 use self::FullDisk::{Accept, Refuse};
 use self::SideEffect::{CreatesPartitions, Erases, GrantsAccess, KeysOnly};
+use crate::links::{LinkChange, LinkStep};
 use crate::schemas::Change as SchemaChange;
 use crate::{
     AccessChange, AlertChange, AppChange, AuthorityChange, BackupChange, BackupOutcome, BeamChange, Command,
@@ -36,6 +37,20 @@ struct Properties {
 
 fn row(since: ClusterVersion, cost: Cost, full_disk: FullDisk, side_effects: &'static [SideEffect]) -> Properties {
     Properties { since, cost, full_disk, side_effects }
+}
+
+fn link_properties(change: &LinkChange) -> Properties {
+    let since = ClusterVersion::V5;
+    match change {
+        LinkChange::Create(..) | LinkChange::Update(..) => row(since, BOUNDED, Refuse, &[GrantsAccess]),
+        LinkChange::Step(_, LinkStep::Topic(copy)) => {
+            let cost = UNBOUNDED.plus(partitions_bytes(&copy.name, copy.partitions, copy.replication_factor));
+            row(since, cost, Refuse, &[CreatesPartitions])
+        }
+        LinkChange::Step(_, LinkStep::AddAcls(_)) => row(since, UNBOUNDED, Refuse, &[GrantsAccess]),
+        LinkChange::Step(_, LinkStep::Missed(..) | LinkStep::Obstacles(_)) => row(since, BOUNDED, Refuse, &[]),
+        LinkChange::Promote { .. } | LinkChange::Delete | LinkChange::Step(..) => row(since, BOUNDED, Accept, &[]),
+    }
 }
 
 /// Whether a leader proposes the command while the disk is full.
@@ -375,6 +390,8 @@ impl Command {
                 SecretChange::ShareKey(..) => row(V3, BOUNDED, Refuse, &[Erases]),
                 SecretChange::Delete(_) => row(V3, BOUNDED, Accept, &[Erases]),
             },
+
+            Command::ChangeLink { change, .. } => link_properties(change),
 
             // Schemas, alerts, webhooks and Erlang clusters.
             Command::ChangeSchemas { change, .. } => match change {

@@ -104,6 +104,10 @@ impl Metadata {
     pub fn secret_users<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'static str, &'a str)> {
         let vms = self.vms.values().filter(move |vm| vm.spec.secrets().any(|used| used == name));
         let hooks = self.webhooks.iter().filter(move |(_, hook)| hook.target.secrets().any(|used| used == name));
+        let links = self
+            .links
+            .iter()
+            .filter(move |(_, link)| link.phase.copies() && link.spec.secrets().any(|used| used == name));
         let apps = self.apps.values().filter(move |app| {
             app.specs_in_use().any(|it| it.vm.secrets().chain(it.tls_secret()).any(|used| used == name))
         });
@@ -112,6 +116,7 @@ impl Metadata {
             .chain(jobs.map(|job| ("job", job.name.as_str())))
             .chain(vms.map(|vm| ("vm", vm.name.as_str())))
             .chain(hooks.map(|(name, _)| ("webhook", name.as_str())))
+            .chain(links.map(|(name, _)| ("link", name.as_str())))
     }
 
     /// The nodes that are to have every key.

@@ -131,6 +131,8 @@ struct Snapshot {
     secrets: Option<BTreeMap<String, crate::SecretRecord>>,
     #[n(59)]
     webhooks: Option<BTreeMap<String, crate::WebhookRecord>>,
+    #[n(72)]
+    links: Option<BTreeMap<String, crate::links::LinkRecord>>,
     #[n(40)]
     images: Option<BTreeMap<String, crate::ImageRecord>>,
     #[n(41)]
@@ -187,6 +189,7 @@ impl Metadata {
             cluster_keys,
             secrets,
             webhooks,
+            links,
             apps,
             jobs,
             acme,
@@ -237,6 +240,7 @@ impl Metadata {
             cluster_keys: optional_table(cluster_keys),
             secrets: optional_table(secrets),
             webhooks: optional_table(webhooks),
+            links: optional_table(links),
             vms: table(vms),
             acme: Some(crate::acme::Acme::clone(acme)).filter(|it| *it != Default::default()),
             apps: optional_table(apps),
@@ -328,6 +332,7 @@ impl From<Snapshot> for Metadata {
             cluster_keys,
             secrets,
             webhooks,
+            links,
             images,
             image_copies,
             attachments,
@@ -366,6 +371,7 @@ impl From<Snapshot> for Metadata {
             cluster_keys: cluster_keys.into_iter().flatten().collect(),
             secrets: secrets.into_iter().flatten().collect(),
             webhooks: webhooks.into_iter().flatten().collect(),
+            links: links.into_iter().flatten().collect(),
             vms: vms.into_iter().collect(),
             acme: acme.unwrap_or_default().into(),
             apps: apps.into_iter().flatten().collect(),

@@ -49,6 +49,7 @@ pub struct Metadata {
     pub cluster_keys: OrdMap<u32, crate::ClusterKey>,
     pub secrets: OrdMap<String, crate::SecretRecord>,
     pub webhooks: OrdMap<String, crate::WebhookRecord>,
+    pub links: OrdMap<String, crate::links::LinkRecord>,
     pub access: crate::Access,
     pub tokens: OrdMap<u64, TokenRecord>,
     pub acls: auth::acl::Acls,

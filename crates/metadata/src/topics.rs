@@ -223,6 +223,17 @@ impl Metadata {
         partitions: u32,
         replication_factor: Option<u16>,
     ) -> Applied {
+        self.check_unlinked(name)?;
+        self.add_partitions(context, name, partitions, replication_factor)
+    }
+
+    pub(crate) fn add_partitions(
+        &mut self,
+        context: Context,
+        name: &str,
+        partitions: u32,
+        replication_factor: Option<u16>,
+    ) -> Applied {
         // With another factor it is a later topic of that name.
         let Some(mut topic) = self.topics.get(name).filter(|it| it.replication_factor == replication_factor).cloned()
         else {
@@ -319,6 +330,7 @@ impl Metadata {
         for group in &topic.partitions {
             self.partitions.remove(group);
         }
+        self.unlink_topic(name);
         self.publish(context, name, json!({ "event": "topic.deleted", "topic": name }));
         Ok(CommandResult::Done)
     }

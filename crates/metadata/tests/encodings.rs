@@ -229,6 +229,7 @@ fn commands() -> Vec<Command> {
         Command::ChangeSso { change: metadata::SsoChange::Disable },
         Command::ChangeBackups { change: metadata::BackupChange::Begin(metadata::BackupJobKind::Restore, node) },
         Command::ChangeSecrets { change: metadata::SecretChange::Delete(name()) },
+        Command::ChangeLink { name: name(), change: metadata::links::LinkChange::Delete },
         Command::ChangeWebhook { name: name(), change: metadata::WebhookChange::Delete },
         Command::RemoveReplica { group, replica },
         Command::EvictVm { vm, epoch },
@@ -659,4 +660,69 @@ fn a_command_of_a_later_version_is_refused_by_its_version_whatever_it_is() {
     let known = CommandEnvelope::new(None, Wall(0), Command::HoldVersion { at: None });
     assert!(CommandEnvelope::read(&wire::encode(&known), VersionRange::default()).is_err(), "an older node");
     assert_eq!(CommandEnvelope::read(&wire::encode(&known), VersionRange::BINARY), Ok(known));
+}
+
+#[test]
+fn links() {
+    use metadata::links::{LinkChange, LinkLogin, LinkRecord, LinkSpec, LinkStep, LinkedTopic, TopicCopy};
+    let mut fixtures = Fixtures::of(CRATE, "links");
+    let since = ClusterVersion::V5;
+    let texts = |text: &str| vec![text.to_owned()];
+    let spec = Box::new(LinkSpec {
+        brokers: texts("old:9092"),
+        topics: texts("a*"),
+        excluded: texts("ab"),
+        tls: true,
+        ca_secret: Some("ca".into()),
+        certificate_secret: Some("own".into()),
+        login: Some(LinkLogin {
+            user: "user".into(),
+            password_secret: "password".into(),
+            scram: Some(auth::scram::ScramMechanism::Sha512),
+        }),
+        without_acls: false,
+        registry: Some("http://old".into()),
+        registry_secret: Some("token".into()),
+    });
+    let source_id = base::TopicId([1; 16]);
+    let topics = [("a".into(), LinkedTopic { source_id, stopped: Some("why".into()), missed: None })].into();
+    fixtures.value(
+        since,
+        "Record",
+        &LinkRecord { revision: 7, source: "id".into(), topics, obstacles: texts("why"), ..LinkRecord::default() },
+    );
+    fixtures.each(
+        |_| since,
+        &[
+            LinkChange::Create(spec, "id".into()),
+            LinkChange::Update(Box::default(), "id".into()),
+            LinkChange::Promote { force: true },
+            LinkChange::Delete,
+            LinkChange::Step(7, LinkStep::Promoted),
+        ],
+    );
+    let copy = TopicCopy {
+        name: "a".into(),
+        source_id,
+        partitions: 2,
+        replication_factor: Some(3),
+        epoch_base: 4,
+        settings: vec![("key".into(), None)],
+    };
+    let group = base::GroupId(5);
+    fixtures.each(
+        |_| since,
+        &[
+            LinkStep::Topic(Box::new(copy)),
+            LinkStep::AddAcls(Vec::new()),
+            LinkStep::RemoveAcls(Vec::new()),
+            LinkStep::Stop(group, "why".into()),
+            LinkStep::Missed(group, 1, 2),
+            LinkStep::Obstacles(texts("why")),
+            LinkStep::Refuse(texts("why")),
+            LinkStep::Drained(6),
+            LinkStep::Promoted,
+        ],
+    );
+    fixtures.finish();
 }

@@ -48,6 +48,7 @@ const KINDS: &[Kind] = &[
     named("user", "user.list", "users"),
     named("vm", "vm.list", "vms"),
     named("volume", "volume.list", "volumes"),
+    named("link", "link.list", "links"),
     named("webhook", "webhook.list", "webhooks"),
 ];
 

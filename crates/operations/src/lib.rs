@@ -30,6 +30,7 @@ mod key_tests;
 mod kv;
 mod lease;
 pub mod limits;
+mod link;
 #[cfg(test)]
 mod list_tests;
 mod listing;
@@ -113,6 +114,7 @@ pub fn operations() -> Vec<Operation<Ports>> {
     all.extend(project::operations());
     all.extend(guest::operations());
     all.extend(secret::operations());
+    all.extend(link::operations());
     all.extend(webhook::operations());
     all.extend(tls::operations());
     all.extend(backup::operations());

@@ -48,6 +48,28 @@ impl Registry {
         answer.await.map_err(|_| Code::Timeout.because("Operation timed out: the cluster has no leader, or is busy"))?
     }
 
+    /// Takes something over from another registry.
+    ///
+    /// # Errors
+    /// If it is invalid, or its id or version has another meaning here.
+    pub async fn import(&self, import: &crate::Import) -> Result<(), Error> {
+        loop {
+            let store = self.cluster.metadata().schemas.clone();
+            let seen = store.revision;
+            let import = import.clone();
+            let workers = self.workers.clone();
+            let planned = tokio::task::spawn_blocking(move || import.plan(&store, &|check| workers.check(check))).await;
+            let Some(change) = planned.map_err(|error| Code::Store.because(error.to_string()))?? else { return Ok(()) };
+            match self.cluster.propose(REQUEST_DEADLINE_DEFAULT, Command::ChangeSchemas { seen, change }).await? {
+                CommandResult::Refused { code: ErrorCode::StaleEpoch, .. } => {
+                    self.cluster.barrier(REQUEST_DEADLINE_DEFAULT).await?
+                }
+                CommandResult::Refused { code, message } => return Err(Error::of_cluster(code, &message)),
+                _ => return Ok(()),
+            }
+        }
+    }
+
     async fn carry_out(&self, request: &Request) -> Result<String, Error> {
         if is_by_id(request) {
             // An id never changes its meaning, so consumers can go on without a leader. Only "not found" needs one.

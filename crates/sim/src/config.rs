@@ -238,6 +238,8 @@ pub struct SimConfig {
     pub sleep: bool,
     /// With `background`: its only users are the guests and the owner of a replicated volume.
     pub volumes: bool,
+    /// The background work is that of a link, which follows a model of Kafka and is promoted.
+    pub links: bool,
     /// With `background`: its only users run jobs and read a share group.
     pub batch: bool,
     /// With `background`: nodes write their history, and its only user reads it and restarts a VM.
@@ -279,6 +281,7 @@ impl SimConfig {
             apps: false,
             sleep: false,
             volumes: false,
+            links: false,
             batch: false,
             history: false,
             queries: false,

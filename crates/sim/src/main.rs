@@ -158,6 +158,9 @@ struct WorldArgs {
     /// With --background: its only users are the guests and the owner of a replicated volume.
     #[arg(long, requires = "background", conflicts_with_all = ["apps", "batch", "history", "queries", "sleep"])]
     volumes: bool,
+    /// The background work is that of a link, which follows a model of Kafka and is promoted.
+    #[arg(long, requires = "background")]
+    links: bool,
     /// With --background: its only users run jobs and read a share group.
     #[arg(long, requires = "background", conflicts_with = "apps")]
     batch: bool,
@@ -199,6 +202,7 @@ impl WorldArgs {
             apps,
             sleep,
             volumes,
+            links,
             batch,
             history,
             queries,
@@ -224,6 +228,7 @@ impl WorldArgs {
             apps,
             sleep,
             volumes,
+            links,
             batch,
             history,
             queries,

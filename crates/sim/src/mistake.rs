@@ -194,6 +194,15 @@ const OF_BATCH: &[Plant] = &[
     Plant::ShareLockIgnored,
 ];
 
+const OF_LINKS: &[Plant] = &[
+    Plant::LinkCopiesAborted,
+    Plant::LinkIgnoresEpochs,
+    Plant::LinkPositionsEarly,
+    Plant::LinkPromotedWithLag,
+    Plant::MirrorTakesMarkers,
+    Plant::MirroredAfterPromotion,
+];
+
 /// Mistakes that only runs with background work can show.
 const OF_BACKGROUND: &[Plant] = &[
     Plant::BackupTakesOffsetsLast,
@@ -250,6 +259,17 @@ impl SimConfig {
     pub fn with_mistake(mistake: Mistake, seed: u64) -> Self {
         if matches!(mistake, Mistake::Code(plant) if crate::scale::invariant_against(plant).is_some()) {
             return SimConfig { nodes: 30, scale: true, plant: Some(mistake), ..SimConfig::new(seed) };
+        }
+        if matches!(mistake, Mistake::Code(plant) if OF_LINKS.contains(&plant)) {
+            return SimConfig {
+                seconds: 30,
+                clients: Some(0),
+                background: true,
+                links: true,
+                faults: FaultSet([Fault::Transfer].into()),
+                plant: Some(mistake),
+                ..SimConfig::new(seed)
+            };
         }
         if mistake == Mistake::Code(Plant::RepairAtStartOfSlot) {
             return SimConfig {

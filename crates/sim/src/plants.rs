@@ -8,7 +8,7 @@ use base::simulation::Plant;
 
 use crate::check::Violation;
 use crate::check::background::{
-    alerts, apps, backups, cluster_keys, holders, images, jobs, own_topics, queue, sleep, volumes, webhooks,
+    alerts, apps, backups, cluster_keys, holders, images, jobs, links, own_topics, queue, sleep, volumes, webhooks,
 };
 use crate::config::SimConfig;
 use crate::mistake::Mistake;
@@ -92,6 +92,12 @@ fn own_checker(mistake: Mistake) -> Option<&'static str> {
         | Plant::BackupTakesOffsetsLast
         | Plant::BackupReusesOldSnapshot
         | Plant::RestoreForgetsKeys => backups::EQUAL,
+        Plant::LinkCopiesAborted
+        | Plant::LinkIgnoresEpochs
+        | Plant::LinkPromotedWithLag
+        | Plant::MirrorTakesMarkers => links::SAME_OFFSETS,
+        Plant::LinkPositionsEarly => links::POSITIONS,
+        Plant::MirroredAfterPromotion => links::FINAL,
         Plant::WebhookResumesAtEnd | Plant::WebhookTimeoutCounts => webhooks::IN_ORDER,
         Plant::OldReplicaRetiredEarly | Plant::ReplicaEvicted => apps::AVAILABLE,
         Plant::ReplicaNotDrained => apps::DRAINED,

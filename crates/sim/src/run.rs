@@ -145,6 +145,7 @@ pub fn replay_command(cfg: &SimConfig) -> String {
         apps,
         sleep,
         volumes,
+        links,
         batch,
         history,
         queries,
@@ -181,6 +182,9 @@ pub fn replay_command(cfg: &SimConfig) -> String {
     }
     if *batch {
         command += " --batch";
+    }
+    if *links {
+        command += " --links";
     }
     if *volumes {
         command += " --volumes";

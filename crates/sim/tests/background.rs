@@ -98,6 +98,18 @@ fn a_stuck_full_or_rotten_image_causes_no_election_and_no_loss() {
     assert!(!stats.contains("blocks lost"), "{stats}");
 }
 
+fn with_links(seed: u64) -> SimConfig {
+    SimConfig { seconds: 30, links: true, clients: Some(0), ..config(seed) }
+}
+
+#[test]
+fn links_keep_offsets_and_positions_under_faults() {
+    let stats = check(&with_links(67_000), 6);
+    for what in ["links promoted", "links promoted by force", "truncations noticed by links"] {
+        assert!(stats.background.contains_key(what), "no {what}:\n{stats}");
+    }
+}
+
 fn with_history(seed: u64) -> SimConfig {
     SimConfig { history: true, clients: Some(0), ..config(seed) }
 }
@@ -139,6 +151,7 @@ fn background_work_survives_every_fault_and_every_command_is_used() {
     let mut stats = check(&busy, 30);
     stats.add(&check(&with_apps(55_000), 60));
     stats.add(&check(&with_jobs(57_000), 60));
+    stats.add(&check(&with_links(1), 100));
     stats.add(&check(&with_history(59_000), 30));
     stats.add(&check(&with_queries(61_000), 30));
     for nodes in [3, 5] {

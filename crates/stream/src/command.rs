@@ -25,6 +25,9 @@ pub enum PartitionCommand {
     /// A change of a share group that is coordinated here. From cluster version 4 on.
     #[n(5)]
     Share(#[n(0)] coordinator::share::ShareCommand),
+    /// The new state of a mirror. From cluster version 5 on.
+    #[n(6)]
+    Mirror(#[n(0)] crate::mirror::MirrorState),
 }
 
 impl PartitionCommand {

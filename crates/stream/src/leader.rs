@@ -26,6 +26,8 @@ pub(crate) struct LeaderState {
     in_flight_bytes: usize,
     producers: BTreeMap<i64, InFlightProducer>,
     pub(crate) transactions: Verification,
+    /// This leader has proposed to promote the mirror.
+    pub(crate) is_promoting: bool,
 }
 
 /// A producer that has batches in flight.

@@ -26,6 +26,7 @@ mod index;
 mod leader;
 pub mod limits;
 pub mod marker;
+pub mod mirror;
 mod partition;
 mod pending_retries;
 mod producer;

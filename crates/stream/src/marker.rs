@@ -21,7 +21,8 @@ const ABORT: i16 = 0;
 const COMMIT: i16 = 1;
 
 /// The marker as it is staged: with base offset 0.
-pub(crate) fn encode(marker: &Marker, wall: Wall) -> Bytes {
+#[must_use]
+pub fn encode(marker: &Marker, wall: Wall) -> Bytes {
     let mut key = BytesMut::new();
     key.put_i16(VERSION);
     key.put_i16(if marker.commit { COMMIT } else { ABORT });

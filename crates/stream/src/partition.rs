@@ -70,6 +70,24 @@ impl Partition {
         &self.state.dates
     }
 
+    /// It is `None` until a link has written to the partition.
+    #[must_use]
+    pub fn mirror(&self) -> Option<crate::mirror::MirrorState> {
+        self.state.mirror
+    }
+
+    /// Whether this leader has proposed the mirror's promotion, behind which nothing may be copied.
+    #[must_use]
+    pub fn is_promoting(&self) -> bool {
+        self.leader.as_ref().is_some_and(|leader| leader.is_promoting)
+    }
+
+    pub fn promotion_proposed(&mut self) {
+        if let Some(leader) = &mut self.leader {
+            leader.is_promoting = true;
+        }
+    }
+
     /// The consumer groups that are coordinated here.
     #[must_use]
     pub fn groups(&self) -> Option<&Groups> {

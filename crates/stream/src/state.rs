@@ -11,6 +11,7 @@ use minicbor::{Decode, Encode};
 
 use crate::PartitionCommand;
 use crate::batch::{BatchError, BatchHeader};
+use crate::mirror::MirrorState;
 use crate::producer::{ProducerState, ProducerTable};
 use crate::transactions::{TransactionTable, TransactionTableSnapshot};
 
@@ -34,6 +35,7 @@ pub(crate) struct PartitionState {
     pub(crate) transactions: Option<Box<TransactionTable>>,
     /// See [`crate::Partition::dates`].
     pub(crate) dates: BTreeMap<i64, i64>,
+    pub(crate) mirror: Option<MirrorState>,
 }
 
 /// A [`PartitionState`] as checkpoints keep it.
@@ -59,6 +61,8 @@ pub struct PartitionSnapshot {
     dates: Option<BTreeMap<i64, i64>>,
     #[n(9)]
     share_groups: Option<Box<ShareGroups>>,
+    #[n(10)]
+    mirror: Option<MirrorState>,
 }
 
 /// Why an entry cannot be applied. Fatal for the group: it is never skipped.
@@ -102,6 +106,7 @@ impl PartitionState {
             transactions,
             dates,
             share_groups,
+            mirror,
         } = self;
         PartitionSnapshot {
             epoch_base: *epoch_base,
@@ -113,6 +118,7 @@ impl PartitionState {
             transactions: transactions.as_ref().map(|transactions| transactions.snapshot()),
             coordinated_transactions: coordinated_transactions.as_ref().map(|it| it.snapshot()),
             share_groups: share_groups.clone(),
+            mirror: *mirror,
             dates: Some(dates.clone()).filter(|dates| !dates.is_empty()),
         }
     }
@@ -129,6 +135,7 @@ impl PartitionState {
             coordinated_transactions,
             dates,
             share_groups,
+            mirror,
         } = snapshot;
         let groups = groups.map(|groups| Box::new(Groups::restore(groups)));
         let transactions = transactions.map(|it| Box::new(TransactionTable::restore(it)));
@@ -145,6 +152,7 @@ impl PartitionState {
             transactions,
             dates: dates.unwrap_or_default(),
             share_groups,
+            mirror,
         }
     }
 
@@ -198,6 +206,7 @@ impl PartitionState {
                 self.change_transactions(|it| it.index.forget_below(start));
                 self.dates.retain(|offset, _| *offset > start);
             }
+            PartitionCommand::Mirror(state) => self.mirror = Some(state),
             PartitionCommand::Date(time) => {
                 self.dates.entry(self.next_offset).or_insert(time);
                 if self.dates.len() > DATES_MAX {

@@ -136,7 +136,7 @@ const TIMESTAMP_BEFORE: &str = "message.timestamp.before.max.ms";
 const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 const APPEND_TIME: &str = "LogAppendTime";
 const RETENTION_MS_DEFAULT: u64 = 7 * 24 * 3_600_000;
-const SEGMENT_BYTES: &str = "segment.bytes";
+pub const SEGMENT_BYTES: &str = "segment.bytes";
 const SEGMENT_MS: &str = "segment.ms";
 const SEGMENT_MS_DEFAULT: u64 = 7 * 24 * 3_600_000;
 

@@ -54,9 +54,25 @@ impl Trust {
     /// # Errors
     /// If the server is not trusted, or the socket fails.
     pub async fn connect(&self, host: &str, socket: TcpStream) -> Result<ClientStream, ConnectError> {
+        self.connect_as(None, host, socket).await
+    }
+
+    /// The same for a client that may have a certificate.
+    ///
+    /// # Errors
+    /// If the server is not trusted, or the socket fails.
+    pub async fn connect_as(
+        &self,
+        identity: Option<&crate::Identity>,
+        host: &str,
+        socket: TcpStream,
+    ) -> Result<ClientStream, ConnectError> {
         let rejected = |error: &dyn std::error::Error| ConnectError::Rejected(error.to_string());
         let name = ServerName::try_from(host.to_owned()).map_err(|error| rejected(&error))?;
-        let config = self.config().map_err(|error| rejected(&error))?;
+        let mut config = self.config().map_err(|error| rejected(&error))?;
+        if let Some(identity) = identity {
+            config.client_auth_cert_resolver = Arc::new(rustls::sign::SingleCertAndKey::from(identity.certified_key()));
+        }
         TlsConnector::from(Arc::new(config)).connect(name, socket).await.map_err(classify)
     }
 

@@ -73,6 +73,12 @@ impl From<stream::BatchError> for Failure {
     }
 }
 
+impl From<stream::mirror::source::SourceError> for Failure {
+    fn from(error: stream::mirror::source::SourceError) -> Failure {
+        Failure::new(ErrorCode::FailedPrecondition, error.0)
+    }
+}
+
 impl From<stream::EncodeError> for Failure {
     fn from(error: stream::EncodeError) -> Failure {
         Failure::new(ErrorCode::TooLarge, error.to_string())

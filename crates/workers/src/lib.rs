@@ -1,4 +1,4 @@
-//! Background work: webhooks, alerts, Erlang attachments, images, volumes, backups, jobs for records, the cluster's
+//! Background work: webhooks, alerts, Erlang attachments, images, volumes, backups, links, jobs for records, the cluster's
 //! keys, and the topics that nodes write: the audit trail, the history, consoles and `__consumer_offsets`.
 //!
 //! A worker is an `async` function that acts as a client of its cluster. It reaches everything through the crate `ports` and
@@ -31,6 +31,7 @@ mod each;
 mod failure;
 mod images;
 pub mod limits;
+mod links;
 mod offsets_topic;
 pub mod ports;
 mod producer;
@@ -99,6 +100,7 @@ impl Workers {
             ("consumer-offsets", offsets_topic::run(context.clone()).boxed()),
             ("dead-letters", dead_letters::run(context.clone()).boxed()),
             ("jobs/each", each::run(services.clone(), consoles.clone()).boxed()),
+            ("links", links::run(services, ports)),
             ("secrets/keys", cluster_keys::run(context.clone(), ports.secrets.clone()).boxed()),
             ("vms/consoles", consoles::run(context.clone(), console_queue).boxed()),
             ("vms/images", images.clone().run().boxed()),

@@ -14,6 +14,7 @@ use futures::stream::BoxStream;
 use metadata::{ClusterKey, KeyCopies};
 use ports::{BeamOutcome, BeamRequest};
 
+pub use crate::links::source::{Source, Sources};
 use crate::{AuditBacklog, Result, Stream};
 
 /// The ports besides those of [`Context`](crate::Context).
@@ -29,6 +30,7 @@ pub struct Ports {
     pub guests: Arc<dyn Guests>,
     pub receivers: Arc<dyn Receivers>,
     pub secrets: Arc<dyn Secrets>,
+    pub sources: Arc<dyn Sources>,
     pub stores: Arc<dyn Stores>,
     pub volumes: Arc<dyn Volumes>,
 }

@@ -47,6 +47,12 @@ pub const EXCEPTIONS: &[Exception] = &[
     },
     Exception {
         rule: "sleep-in-test",
+        path: "crates/testkit/examples/links.rs",
+        item: "sleep(",
+        reason: "it paces a producer to a fixed rate",
+    },
+    Exception {
+        rule: "sleep-in-test",
         path: "crates/testkit/src/load/producer.rs",
         item: "sleep(",
         reason: "it is a client that rests between two runs; nothing is judged by it",

@@ -6,7 +6,7 @@ import { useQuery } from "../../router";
 const TONES: [Tone, RegExp][] = [
   ["good", /^(running|healthy|ready|stable|valid|ok|allow|leader|connected|succeeded)$/i],
   ["bad", /^(failed|unhealthy|lost|unreachable|missing|stalled|damaged|failing|refused|deny|dead)$/i],
-  ["warn", /^(pending|restarting|expired|unknown|suspended|degraded|unready|rolling back)$/i],
+  ["warn", /^(pending|restarting|expired|unknown|suspended|degraded|blocked|unready|rolling back)$/i],
   ["neutral", /^(waiting|sleeping)$/],
   ["info", /(ing|rebalance)$/i],
 ];

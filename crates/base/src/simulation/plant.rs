@@ -333,7 +333,19 @@ super::table! {
             "A restore of a whole cluster leaves out its keys.",
         BackupReusesOldSnapshot "backup-reuses-old-snapshot"
             "A backup saves a volume from the snapshot that an earlier backup left behind.",
-        WebhookResumesAtEnd "webhook-resumes-at-end"
+        LinkCopiesAborted "link-copies-aborted"
+        "A link copies the records of aborted transactions.",
+    LinkIgnoresEpochs "link-ignores-epochs"
+        "A link continues with a leader of its source that has lost records.",
+    LinkPositionsEarly "link-positions-early"
+        "A link copies a group's position before the records below it.",
+    LinkPromotedWithLag "link-promoted-with-lag"
+        "A link is promoted before its last records are copied.",
+    MirrorTakesMarkers "mirror-takes-markers"
+        "The end of a local transaction takes an offset of a mirror.",
+    MirroredAfterPromotion "mirrored-after-promotion"
+        "A promoted partition still takes a link's records.",
+    WebhookResumesAtEnd "webhook-resumes-at-end"
             "A new leader sends a webhook only the events from now on.",
         WebhookTimeoutCounts "webhook-timeout-counts"
             "An event counts as delivered although the receiver did not answer.",

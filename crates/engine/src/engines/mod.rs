@@ -124,6 +124,7 @@ impl Request {
             | Request::Transactions { group, .. }
             | Request::EndTransaction { group, .. }
             | Request::Volume { group, .. }
+            | Request::Mirror { group, .. }
             | Request::Producers { group } => Some(*group),
             Request::Command(_)
             | Request::Barrier

@@ -78,6 +78,8 @@ fn settle(index: u64, entry: &Entry, waiter: &Waiter, result: Option<&CommandRes
         }
         Awaited::Deleted(origin) if is_same_entry => (origin, Ok(Reply::RecordsDeleted { log_start_offset })),
         Awaited::Deleted(origin) => (origin, lost("deletion was")),
+        Awaited::Mirror(origin) if is_same_entry => (origin, Ok(Reply::Done)),
+        Awaited::Mirror(origin) => (origin, lost("command was")),
         // The volume has answered it if its entry was applied.
         Awaited::Blocks(origin) => (origin, lost("write was")),
         Awaited::Produced(produce) => (produce.origin, lost("records were")),

@@ -48,6 +48,7 @@ impl Request {
             | Request::RenewVms(_)
             | Request::TransferLeader { .. }
             | Request::Volume { .. }
+            | Request::Mirror { .. }
             | Request::StepDown => Request::Fenced { guest, request: Box::new(self) },
             Request::Fenced { .. }
             | Request::ReadLog(_)

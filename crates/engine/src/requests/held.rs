@@ -88,8 +88,12 @@ mod tests {
     }
 
     fn find(core: &NodeCore, id: u64) -> (u64, &Pending) {
-        let is = |(_, pending): &(&u64, &Pending)| pending.client == Client::Request(RequestId(id));
-        let (key, pending) = core.requests.pending.iter().find(is).expect("it is under way");
+        let (key, pending) = core
+            .requests
+            .pending
+            .iter()
+            .find(|(_, it)| it.client == Client::Request(RequestId(id)))
+            .expect("it is under way");
         (*key, pending)
     }
 

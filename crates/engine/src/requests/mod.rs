@@ -358,6 +358,7 @@ impl NodeCore {
                 let taken = self.with_replicas(|replicas, now| replicas.ask_volume(origin, group, request, now));
                 self.answer_if_refused(origin, group, taken);
             }
+            Request::Mirror { group, request } => self.ask_mirror(origin, group, request),
             Request::Producers { group } => self.list_producers(origin, group),
             Request::ReplicaSizes => self.answer_for_all(origin, &request, Reply::ReplicaSizes(self.replicas.sizes())),
             Request::Quorum => self.answer(origin, self.quorum().map(Reply::Quorum)),

@@ -32,7 +32,7 @@ pub(super) fn may_retry(pending: &Pending, failure: &RequestError) -> bool {
 pub(super) fn may_repeat(request: &Request) -> bool {
     match request.unfenced() {
         Request::Command(_) | Request::ReadPoint | Request::KeepLease { .. } | Request::ReadPartition(_) => true,
-        Request::Quorum | Request::RenewVms(_) | Request::Volume { .. } => true,
+        Request::Quorum | Request::RenewVms(_) | Request::Volume { .. } | Request::Mirror { .. } => true,
         Request::Groups { .. } | Request::Transactions { .. } | Request::EndTransaction { .. } => true,
         Request::Status | Request::Tasks | Request::ConsensusStats { .. } => true,
         // All records, and then all that came meanwhile, are not the same.

@@ -6,6 +6,7 @@ use compute::{CONSOLE_PRODUCER_EPOCH, VmPhase, console_epoch};
 use metadata::OwnTopic;
 use multiraft::ProposeError;
 use stream::BatchHeader;
+use stream::mirror::MirrorRequest;
 
 use crate::core::NodeCore;
 use crate::errors::error;
@@ -19,6 +20,14 @@ impl NodeCore {
         if let Err(reason) = self.try_produce(origin, produce) {
             self.not_taken(origin, produce, reason);
         }
+    }
+
+    pub(super) fn ask_mirror(&mut self, origin: Origin, group: GroupId, request: MirrorRequest) {
+        let taken = match self.lacks_space(group).filter(|_| matches!(request, MirrorRequest::Append(_))) {
+            Some(refusal) => Err(refusal),
+            None => self.with_replicas(|replicas, now| replicas.ask_mirror(origin, group, request, now)),
+        };
+        self.answer_if_refused(origin, group, taken);
     }
 
     pub(super) fn list_producers(&mut self, origin: Origin, group: GroupId) {

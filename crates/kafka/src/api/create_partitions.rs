@@ -46,7 +46,10 @@ fn check(metadata: &Metadata, asked: &CreatePartitionsTopic) -> Result<Command, 
     let name = asked.name.as_str();
     let unknown = || (ResponseError::UnknownTopicOrPartition, format!("there is no topic {name}"));
     let topic = metadata.topics.get(name).ok_or_else(unknown)?;
-    metadata.check_writable(name).map_err(|refusal| (ResponseError::PolicyViolation, refusal.message))?;
+    metadata
+        .check_writable(name)
+        .and(metadata.check_unlinked(name))
+        .map_err(|refusal| (ResponseError::PolicyViolation, refusal.message))?;
     let partitions = u32::try_from(asked.count).unwrap_or(0);
     topic.check_growth(partitions).map_err(|refusal| (ResponseError::InvalidPartitions, refusal.message))?;
     let assignments: Vec<_> =

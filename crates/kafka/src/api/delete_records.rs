@@ -43,7 +43,10 @@ async fn start_at(
     let group = view.partition(topic, partition.partition_index)?;
     // What muster writes there is deleted by its own settings only.
     let name = view.topic(topic)?.name.clone();
-    view.metadata.check_writable(&name).map_err(|_| ResponseError::PolicyViolation)?;
+    view.metadata
+        .check_writable(&name)
+        .and(view.metadata.check_unlinked(&name))
+        .map_err(|_| ResponseError::PolicyViolation)?;
     if !stream::topic::allows_deletion(&view.metadata.topic_config(view.topic(topic)?)) {
         return Err(ResponseError::PolicyViolation);
     }

@@ -211,7 +211,12 @@ fn writable<'a>(view: &'a View, topic: &TopicRef) -> Result<&'a TopicRecord, Fai
         // A console holds what a guest printed and the events what happened: a client's words among them would be forged.
         // Muster's own producers do not come this way. The error is Kafka's for its own internal topics.
         (_, Err(reason)) => Err(refusal(ResponseError::InvalidTopicException, reason.message)),
-        (found, Ok(())) => found.map_err(|error| refusal(error, NOT_FOUND)),
+        (Err(error), Ok(())) => Err(refusal(error, NOT_FOUND)),
+        (Ok(topic), Ok(())) => view
+            .metadata
+            .check_unlinked(&topic.name)
+            .map(|()| topic)
+            .map_err(|reason| refusal(ResponseError::PolicyViolation, reason.message)),
     }
 }
 

@@ -76,6 +76,7 @@ impl Metadata {
             sso: self.sso.clone(),
             schemas: self.schemas.clone(),
             // These tables are valid only for these nodes, or only at this moment.
+            links: Default::default(),
             partitions: Default::default(),
             coordinators: Default::default(),
             cluster_keys: Default::default(),
@@ -94,6 +95,7 @@ impl Metadata {
         let Metadata {
             secrets,
             webhooks,
+            links: _,
             attachments,
             authorities,
             sso,
@@ -182,6 +184,7 @@ impl Metadata {
             acls,
             quotas,
             webhooks,
+            links,
             attachments,
             // A restore may merge or replace these, or leaves them alone.
             cluster: _,
@@ -234,6 +237,7 @@ impl Metadata {
             ("ACLs", acls.count()),
             ("quotas", quotas.len()),
             ("webhooks", webhooks.len()),
+            ("links", links.len()),
             ("Erlang clusters", attachments.len()),
         ];
         let found = counts.iter().filter(|it| it.1 > 0).map(|(what, count)| format!("{what}: {count}")).join(", ");
@@ -263,6 +267,7 @@ impl Metadata {
             access,
             audit_started,
             webhooks,
+            links: _,
             attachments,
             next: NextIds { lease: next_lease, node: _, replica: _, group: _, session: _, vm: _, token: _ },
             replica_index: _,

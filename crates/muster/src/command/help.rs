@@ -21,7 +21,7 @@ const SECTIONS: &[(&str, &[&str])] = &[
     ("Control access", &["login", "logout", "whoami", "access", "user", "api-token", "acl", "sso", "tls", "audit"]),
     (
         "Operate the cluster",
-        &["node", "token", "cluster", "webhook", "backup", "recover", "log", "replica", "task", "version"],
+        &["node", "token", "cluster", "webhook", "backup", "link", "recover", "log", "replica", "task", "version"],
     ),
     ("Find faults", &["doctor", "top", "ps", "tree", "debug"]),
     ("For programs", &["mcp", "command", "console"]),
@@ -39,6 +39,7 @@ const GROUPS: &[(&str, &str)] = &[
     ("secret", "Store passwords and keys for VMs and webhooks"),
     ("webhook", "Send the cluster's events to other services"),
     ("backup", "Back up the cluster, and restore it or parts of it"),
+    ("link", "Copy a Kafka or another muster with the same offsets, and take over from it"),
     ("command", "Control a command in a VM step by step, as `vm exec` does"),
     ("console", "Read and write a serial console, as `vm console` does"),
     ("topic", "Create, configure, write, read and delete topics"),

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use metadata::{EVENTS, FIELDS, Metadata};
+use metadata::links::{LinkChange, LinkStep, TopicCopy};
+use metadata::{Command, CommandEnvelope, EVENTS, FIELDS, Metadata};
 use serde_json::Value;
 
 #[path = "../../../metadata/tests/story/mod.rs"]
@@ -25,7 +26,32 @@ fn examples() -> BTreeMap<String, Value> {
     note(&story::later(&state));
     note(&story::version_4::tell(&state, |_, _, _| {}));
     note(&story::version_4::with_version_5(&state));
+    note(&after_a_link(state));
     found
+}
+
+fn after_a_link(mut state: Metadata) -> Metadata {
+    state.cluster_version = base::ClusterVersion::V5;
+    let group = base::GroupId(state.groups_given_out() + 1);
+    let mut apply = |change| {
+        let command = Command::ChangeLink { name: "old".into(), change };
+        state.apply(state.applied + 1, &CommandEnvelope::new(None, base::Wall(1_767_225_700_000), command));
+        state.applied
+    };
+    let revision = apply(LinkChange::Create(Box::default(), String::new()));
+    let copy = TopicCopy {
+        name: "clicks".into(),
+        source_id: base::TopicId([1; 16]),
+        partitions: 1,
+        replication_factor: None,
+        epoch_base: 0,
+        settings: Vec::new(),
+    };
+    apply(LinkChange::Step(revision, LinkStep::Topic(Box::new(copy))));
+    apply(LinkChange::Step(revision, LinkStep::Missed(group, 5, 10)));
+    let revision = apply(LinkChange::Promote { force: true });
+    apply(LinkChange::Step(revision, LinkStep::Promoted));
+    state
 }
 
 #[test]

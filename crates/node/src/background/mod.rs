@@ -6,6 +6,8 @@ mod files;
 mod gauges;
 mod process;
 mod receivers;
+mod source_registry;
+mod sources;
 mod stores;
 mod volumes;
 
@@ -55,6 +57,10 @@ pub(crate) fn start(host: &VmHost<'_>, vault: &Vault, registry: &runtime::Regist
         guests: host.balancer.clone(),
         receivers: Arc::new(receivers::Http),
         secrets: Arc::new(vault.clone()),
+        sources: Arc::new(sources::Sources {
+            vault: vault.clone(),
+            registry: Arc::new(schemas::Registry::new(host.handle.clone())),
+        }),
         stores: Arc::new(stores::Stores { data_dir }),
         volumes: volumes::serve(host.vmm, host.services),
     };

@@ -12,6 +12,7 @@ mod cluster;
 mod consensus;
 mod jobs;
 mod lag;
+mod links;
 mod process;
 mod summary;
 mod templates;
@@ -90,6 +91,7 @@ impl Scraper {
         };
         let deadline = Clock.now().mono.plus(CORE_WITHIN);
         let served = <dyn Hosts>::call(&self.services, self.handle.me(), deadline, GetCertificate).await;
+        let link_lags = <dyn Hosts>::call(&self.services, self.handle.me(), deadline, ports::GetLinkLags).await;
         let lags = if stats.is_some() { lag::measure(&self.handle, &self.services).await } else { Vec::new() };
         let usage = if stats.is_some() && detail == Detail::Full { self.usage().await } else { None };
         let metadata = self.handle.metadata();
@@ -108,6 +110,7 @@ impl Scraper {
         core(&mut out, stats.as_deref(), waiting, &metadata, detail);
         tables(&mut out, &metadata);
         lag::write(&mut out, lags);
+        links::write(&mut out, &link_lags.unwrap_or_default());
         alerts::write(&mut out, metadata.alerts.values().map(|record| &record.alert), &certificates);
         backups::write(&mut out, &metadata.backups);
         jobs::write(&mut out, &metadata.jobs.values().collect::<Vec<_>>());
@@ -153,6 +156,7 @@ pub fn every_metric(metadata: &Metadata, task: &TaskSnapshot) -> String {
     lag::write(&mut out, vec![lag::Lag { records: Some(0), ..Default::default() }]);
     alerts::write(&mut out, [&metadata::Alert::default()].into_iter(), &[("file", base::Wall(0), base::Wall(0))]);
     backups::write(&mut out, &metadata.backups);
+    links::write(&mut out, &[(String::new(), ports::LinkLag::default())].into());
     jobs::write_example(&mut out);
     templates::write(&mut out, metadata);
     usage::Usage::example().write(&mut out, 1);

@@ -250,6 +250,7 @@ fn check_topics(call: &Call<Ports>, metadata: &Metadata, name: &str, each: &Each
             .map_err(|error| not_valid(field, error))?;
         metadata
             .check_writable(topic)
+            .and(metadata.check_unlinked(topic))
             .and_then(|()| metadata::free_topic_name(topic))
             .map_err(|error| not_valid(field, error))?;
         refuse_any("must not be the topic that the job reads", [(field, *topic == each.topic)])?;

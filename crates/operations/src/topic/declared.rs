@@ -46,7 +46,9 @@ impl Entry {
 }
 
 fn export(call: &Call<Ports>, metadata: &Metadata) -> Vec<Value> {
-    let is_shown = |name: &str| metadata.check_writable(name).is_ok() && rights::sees_topic(call, name);
+    let is_shown = |name: &str| {
+        metadata.check_writable(name).is_ok() && metadata.link_of(name).is_none() && rights::sees_topic(call, name)
+    };
     metadata.topics.values().filter(|it| is_shown(&it.name)).map(|topic| concise(json!(Entry::of(topic)))).collect()
 }
 

@@ -86,6 +86,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     writable.map_err(|reason| OpError::field("name", format!("cannot be written to: {reason}")))?;
     let metadata = super::metadata_with(&call, &input.name).await?;
     let topic = super::find(&metadata, &input.name)?;
+    metadata.check_unlinked(&topic.name).map_err(|refusal| OpError::failed_precondition(refusal.message))?;
     let rules = WriteRules::of(&metadata.topic_config(topic));
     let too_large = too_large(&input, rules.batch_bytes_max);
     if overhead_bytes(&input) > rules.batch_bytes_max {

@@ -155,6 +155,9 @@ impl World {
                     .echoes
                     .insert(self.queue.now + ms(self.random.between(20, 500)), (*group, call.request.clone()));
             }
+            if let Request::Mirror { group, request: stream::mirror::MirrorRequest::StartAt(offset) } = call.request {
+                self.checks.partitions.deletion_asked(group, offset);
+            }
             self.ask(Owner::Worker(ticket), node, call.target, call.request, What::Other, timeout);
         }
         if let Some(due) = self.background.echoes.first_entry().filter(|it| *it.key() <= self.queue.now) {
@@ -186,6 +189,9 @@ impl World {
             for group in &topic.partitions {
                 self.checks.partitions.expect_gaps(*group);
             }
+        }
+        for group in after.links.values().flat_map(|link| after.mirrors(link)) {
+            self.checks.partitions.expect_gaps(group);
         }
         self.background.outside.lock().committed(self.checks.commands.command(index), before, after);
     }

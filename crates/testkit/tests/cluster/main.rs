@@ -30,6 +30,7 @@ mod kept_segments;
 mod kv;
 mod kv_cli;
 mod large;
+mod links;
 mod log_space;
 mod lost_files;
 mod main_job;

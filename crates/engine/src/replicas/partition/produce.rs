@@ -39,6 +39,9 @@ impl Replicas {
     /// partition.
     pub fn produce(&mut self, origin: Origin, produce: &mut Produce, now: Now) -> Result<(), NotTaken> {
         let group = produce.group;
+        if self.is_mirror(group) {
+            return Err(NotTaken::ForGood(super::mirror::read_only()));
+        }
         let replica = self.groups.get_mut(&group).ok_or(NotTaken::Refused(ProposeError::UnknownGroup))?;
         let bytes: usize = produce.batches.iter().map(bytes::Bytes::len).sum();
         if bytes > PARTITION_INFLIGHT_BYTES_MAX {
@@ -83,9 +86,20 @@ impl Replicas {
                 });
             }
         };
+        self.propose_staged(origin, (group, term), produce.acks, &staged, now).map_err(NotTaken::Refused)
+    }
+
+    pub(super) fn propose_staged(
+        &mut self,
+        origin: Origin,
+        (group, term): (GroupId, u64),
+        acks: Acks,
+        staged: &[stream::Staged],
+        now: Now,
+    ) -> Result<(), ProposeError> {
         let base_offset = staged.first().map_or(-1, |first| first.base_offset);
         let mut last_proposed = None;
-        for batch in &staged {
+        for batch in staged {
             let proposal = Proposal { group, term, kind: EntryKind::Batch, data: batch.data.clone() };
             let proposed = self.propose(proposal, now);
             if (proposed.is_ok() || planted(Plant::SpeculateThoughRefused))
@@ -95,10 +109,10 @@ impl Replicas {
             }
             // The whole request fits into Raft's limit for uncommitted bytes, so Raft refuses either the first batch or
             // none. A refusal therefore leaves no trace.
-            last_proposed = Some(proposed.map_err(NotTaken::Refused)?);
+            last_proposed = Some(proposed?);
         }
         if let Some(proposed) = last_proposed {
-            self.await_produced(PendingProduce { origin, base_offset }, group, produce.acks, proposed);
+            self.await_produced(PendingProduce { origin, base_offset }, group, acks, proposed);
         }
         Ok(())
     }
@@ -124,6 +138,11 @@ impl Replicas {
         marker: &Marker,
         now: Now,
     ) -> Result<(), RequestError> {
+        if self.is_mirror(group) && !planted(Plant::MirrorTakesMarkers) {
+            // A marker would take an offset of the source. The transaction has no records here, so any command can stand in for it
+            // and prove that this node still leads.
+            return self.ask_mirror(origin, group, stream::mirror::MirrorRequest::StartAt(0), now);
+        }
         let not_leader = || error(ErrorCode::NotLeader, "another node leads the partition");
         let replica = self.groups.get_mut(&group).filter(|replica| replica.active).ok_or_else(not_leader)?;
         let term = replica.term;

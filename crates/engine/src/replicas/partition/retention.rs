@@ -57,7 +57,8 @@ impl Replicas {
         self.partitions.retention.next_by_age.retain(|group, _| self.groups.contains_key(group));
         self.limit_spans();
         self.forget_producers(now);
-        let led = self.groups.iter().filter(|(_, entry)| entry.active);
+        let led: Vec<_> =
+            self.groups.iter().filter(|(group, entry)| entry.active && !self.is_mirror(**group)).collect();
         let mut due = Vec::new();
         let mut undated = Vec::new();
         for (group, entry) in led {
@@ -114,6 +115,9 @@ impl Replicas {
         offset: i64,
         now: Now,
     ) -> Result<(), RequestError> {
+        if offset != 0 && self.is_mirror(group) {
+            return Err(super::mirror::read_only());
+        }
         let not_leader = || error(ErrorCode::NotLeader, "another node leads the partition");
         let Some(entry) = self.groups.get_mut(&group).filter(|entry| entry.active) else { return Err(not_leader()) };
         let Some(partition) = entry.partition() else {

@@ -114,14 +114,14 @@ pub(crate) async fn delete(call: Arc<Call>, request: DeleteAclsRequest) -> Delet
 
 /// Why an ACL or a filter in a request is invalid.
 #[derive(Debug, thiserror::Error)]
-enum InvalidAcl {
+pub(crate) enum InvalidAcl {
     #[error("a principal is written {USER}NAME")]
     Principal,
     #[error(transparent)]
     Value(#[from] AclError),
 }
 
-fn parse(creation: &AclCreation) -> Result<Acl, InvalidAcl> {
+pub(crate) fn parse(creation: &AclCreation) -> Result<Acl, InvalidAcl> {
     let acl = Acl {
         user: user(&creation.principal)?,
         resource_type: creation.resource_type.try_into()?,

@@ -10,6 +10,7 @@ mod cluster_keys;
 mod history;
 mod images;
 mod jobs;
+mod links;
 mod own_topics;
 mod queries;
 mod queue;
@@ -42,6 +43,10 @@ pub fn start(cfg: &crate::SimConfig, outside: &Shared, tasks: &mut Tasks) {
     }
     if cfg.volumes {
         tasks.spawn(volumes::run(client()).boxed());
+        return;
+    }
+    if cfg.links {
+        tasks.spawn(links::run(client()).boxed());
         return;
     }
     if cfg.sleep {

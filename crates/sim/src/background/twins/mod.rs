@@ -9,6 +9,7 @@ pub mod programs;
 pub mod queries;
 mod receivers;
 mod secrets;
+pub mod source;
 mod store;
 
 use std::sync::Arc;
@@ -37,6 +38,7 @@ pub fn ports(process: &Arc<Port>, outside: &Shared) -> Ports {
         guests: Arc::new(guests::Guests(outside.clone())),
         receivers: Arc::new(receivers::Receivers(outside.clone())),
         secrets: Arc::new(secrets::Secrets(process.clone())),
+        sources: Arc::new(source::Source(outside.clone())),
         stores: Arc::new(store::Bucket(outside.clone())),
         volumes: host,
     }

@@ -8,6 +8,7 @@ pub mod cluster_keys;
 pub mod holders;
 pub mod images;
 pub mod jobs;
+pub mod links;
 pub mod own_topics;
 pub mod queue;
 pub mod sleep;

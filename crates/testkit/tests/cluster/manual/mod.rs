@@ -76,6 +76,11 @@ fn manifests() -> anyhow::Result<()> {
 }
 
 #[test]
+fn mirrormaker() -> anyhow::Result<()> {
+    try_page("mirrormaker", "docs/guides/mirrormaker.md")
+}
+
+#[test]
 fn moving_from_kafka() -> anyhow::Result<()> {
     try_page("moving_from_kafka", "docs/guides/moving-from-kafka.md")
 }

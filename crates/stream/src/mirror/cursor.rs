@@ -1,0 +1,226 @@
+//! Decides what a mirror does with the answers of its source.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use base::Wall;
+use base::limits::LARGE_BATCH_BYTES_MAX;
+use base::simulation::{Plant, planted};
+use bytes::Bytes;
+
+use super::source::{EpochEnd, Fetched};
+use super::{MirrorRequest, MirrorState, MirrorStatus, SourceMark};
+use crate::batch::{self, BatchError, BatchHeader};
+use crate::record::decode_batch;
+use crate::restored::{without_gaps, without_producer};
+
+/// A gap takes an empty batch for every 2^31 offsets, so this bounds their number.
+const OFFSET_MAX: i64 = 1 << 46;
+const APPEND_BATCHES_MAX: usize = 512;
+/// A compacted mirror renews its mark so often within `delete.retention.ms`, ...
+const MARKS_PER_RETENTION: u64 = 16;
+/// ... but no more often than this.
+const MARK_INTERVAL_MIN_MS: u64 = 1_000;
+
+/// The reason why a mirror cannot continue.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum MirrorError {
+    #[error("the source has lost its records from offset {from} on, and the copy reaches to {end}")]
+    Truncated { from: i64, end: i64 },
+    #[error("the source has lost records that were copied, and has others at their offsets")]
+    Diverged,
+    #[error(
+        "the copy was behind for longer than delete.retention.ms, so it may have missed tombstones (raise that setting at the source)"
+    )]
+    MissedTombstones,
+    #[error("the source has offsets beyond {OFFSET_MAX}")]
+    Offset,
+    #[error("the source's next batch cannot be copied: {0}")]
+    Batch(#[from] BatchError),
+}
+
+impl MirrorError {
+    /// Whether the copy differs from the source, whatever the source sends later.
+    #[must_use]
+    pub fn is_final(&self) -> bool {
+        matches!(self, MirrorError::Truncated { .. } | MirrorError::Diverged | MirrorError::MissedTombstones)
+    }
+}
+
+/// The work that follows from one fetch.
+#[derive(Debug, Default)]
+pub struct Copied {
+    /// The source deleted these offsets before they were copied.
+    pub missed: Option<Range<i64>>,
+    /// Each must succeed before the next is sent.
+    pub requests: Vec<MirrorRequest>,
+}
+
+/// A mirror's place in the log of one leader of its source. It is void after any error, or if one of its requests fails.
+#[derive(Debug)]
+pub struct Cursor {
+    /// The mirror will have this status after the requests so far.
+    mirror: MirrorStatus,
+    mark: SourceMark,
+    source_start: i64,
+    /// The source had this last stable offset at this time.
+    goal: Option<(i64, Wall)>,
+}
+
+impl Cursor {
+    /// `epoch_end` is the offset at which the epoch of the mirror's mark ends, according to the leader of `epoch`.
+    ///
+    /// # Errors
+    /// If that leader lacks records that were copied.
+    pub fn new(
+        mirror: MirrorStatus,
+        epoch: i32,
+        epoch_end: Option<EpochEnd>,
+        now: Wall,
+    ) -> Result<Cursor, MirrorError> {
+        let mark =
+            SourceMark { epoch, ..mirror.mark.unwrap_or(SourceMark { current_at: now, ..SourceMark::default() }) };
+        match epoch_end.filter(|_| !planted(Plant::LinkIgnoresEpochs)) {
+            Some(found) if found.offset < mirror.end => {
+                return Err(MirrorError::Truncated { from: found.offset, end: mirror.end });
+            }
+            Some(found) if Some(found.epoch) < mark.batch_epoch => return Err(MirrorError::Diverged),
+            _ => {}
+        }
+        Ok(Cursor { mirror, mark, source_start: 0, goal: None })
+    }
+
+    #[must_use]
+    pub fn end(&self) -> i64 {
+        self.mirror.end
+    }
+
+    #[must_use]
+    pub fn fetch_offset(&self) -> i64 {
+        self.mirror.end.max(self.source_start)
+    }
+
+    /// Takes the answer to a fetch that was under way `during` that time. `tombstones_ms` is the `delete.retention.ms` of a
+    /// compacted topic.
+    ///
+    /// # Errors
+    /// See [`MirrorError`].
+    pub fn take(
+        &mut self,
+        fetched: &Fetched,
+        during: Range<Wall>,
+        tombstones_ms: Option<u64>,
+    ) -> Result<Copied, MirrorError> {
+        let from = self.mirror.end;
+        if fetched.is_out_of_range && fetched.end < from {
+            return Err(MirrorError::Truncated { from: fetched.end, end: from });
+        }
+        self.source_start = fetched.start;
+        let Committed { batches, mut end, is_compacted, epoch } = committed(fetched, from)?;
+        self.mark.batch_epoch = self.mark.batch_epoch.max(epoch);
+        let wanted_from = from.max(*self.mark.first_start.get_or_insert(fetched.start));
+        // Otherwise the start may lie within a batch, which has to be copied whole.
+        if fetched.start == fetched.end {
+            end = end.max(fetched.start);
+        }
+        if end > OFFSET_MAX {
+            return Err(MirrorError::Offset);
+        }
+        if let Some((_, time)) = self.goal.take_if(|(offset, _)| *offset <= from) {
+            self.mark.current_at = time;
+        }
+        if from <= fetched.start {
+            self.mark.current_at = during.start;
+        } else if is_compacted
+            && tombstones_ms.is_some_and(|ms| self.mark.current_at.0.saturating_add_unsigned(ms) < during.end.0)
+        {
+            return Err(MirrorError::MissedTombstones);
+        }
+        self.goal.get_or_insert((fetched.stable, during.start));
+
+        let mut requests = Vec::from_iter(self.renew_mark(tombstones_ms));
+        requests.extend(
+            without_gaps(&batches, from, end)?.chunks(APPEND_BATCHES_MAX).map(|it| MirrorRequest::Append(it.to_vec())),
+        );
+        self.mirror.end = end;
+        let start = fetched.start.min(end);
+        if start > self.mirror.start {
+            self.mirror.start = start;
+            requests.push(MirrorRequest::StartAt(start));
+        }
+        Ok(Copied { missed: (wanted_from < start).then_some(wanted_from..start), requests })
+    }
+
+    fn renew_mark(&mut self, tombstones_ms: Option<u64>) -> Option<MirrorRequest> {
+        let interval = tombstones_ms.map_or(u64::MAX, |ms| (ms / MARKS_PER_RETENTION).max(MARK_INTERVAL_MIN_MS));
+        let mark = self.mark;
+        if self.mirror.mark.is_some_and(|old| {
+            SourceMark { current_at: mark.current_at, ..old } == mark
+                && old.current_at.0.abs_diff(mark.current_at.0) < interval
+        }) {
+            return None;
+        }
+        self.mirror.mark = Some(mark);
+        Some(MirrorRequest::Set(MirrorState::Following(mark)))
+    }
+}
+
+/// A consumer of committed records gets this from a fetch.
+struct Committed {
+    batches: Vec<Bytes>,
+    end: i64,
+    /// Compaction has removed records below `end`.
+    is_compacted: bool,
+    /// The last batch has this leader epoch.
+    epoch: Option<i32>,
+}
+
+fn committed(fetched: &Fetched, from: i64) -> Result<Committed, MirrorError> {
+    let mut out = Committed { batches: Vec::new(), end: from, is_compacted: false, epoch: None };
+    let mut aborted = BTreeSet::from_iter(fetched.aborted.iter().copied()).into_iter().peekable();
+    let mut aborting = BTreeSet::new();
+    let mut rest = fetched.records.clone();
+    loop {
+        let header = match checked_header(&rest) {
+            Err(MirrorError::Batch(BatchError::Truncated { .. })) => break,
+            // The next fetch begins with that batch.
+            Err(_) if out.end > from => break,
+            checked => checked?,
+        };
+        let batch = rest.split_to(header.bytes);
+        while let Some((_, producer)) = aborted.next_if(|(first, _)| *first <= header.last_offset()) {
+            aborting.insert(producer);
+        }
+        let is_aborted =
+            header.is_transactional() && aborting.contains(&header.producer_id) && !planted(Plant::LinkCopiesAborted);
+        if header.is_control() {
+            aborting.remove(&header.producer_id);
+        } else if header.base_offset < out.end {
+            // The copy ends between batches, so only a gap of the same log can reach across its end.
+            if decode_batch(&batch)?.last().is_some_and(|(offset, _)| *offset >= out.end) {
+                return Err(MirrorError::Truncated { from: header.base_offset, end: out.end });
+            }
+        } else if header.record_count > 0 && !is_aborted {
+            out.batches.push(without_producer(&header, &batch));
+        }
+        if header.last_offset() >= out.end {
+            out.is_compacted |= header.base_offset > out.end || header.record_count <= header.last_offset_delta;
+            out.end = header.last_offset() + 1;
+            out.epoch = Some(header.leader_epoch);
+        }
+    }
+    Ok(out)
+}
+
+fn checked_header(batches: &[u8]) -> Result<BatchHeader, MirrorError> {
+    let header = BatchHeader::read(batches)?;
+    if header.bytes > LARGE_BATCH_BYTES_MAX {
+        return Err(BatchError::TooLarge { bytes: header.bytes, max: LARGE_BATCH_BYTES_MAX }.into());
+    }
+    if !(0..=OFFSET_MAX).contains(&header.base_offset) {
+        return Err(MirrorError::Offset);
+    }
+    header.compression()?;
+    batch::check_crc(&batches[..header.bytes], &header)?;
+    Ok(header)
+}

@@ -1,0 +1,88 @@
+use super::source::Fetched;
+use super::*;
+use crate::{Record, batch, encode_batch, record};
+
+/// Each batch has two records.
+fn fetched(start: i64, bases: &[i64], end: i64) -> Fetched {
+    let batch = encode_batch(&[Record::default(), Record::default()], None).unwrap();
+    let records = bases.iter().flat_map(|base| batch::patch(&batch, *base, 0).unwrap()).collect();
+    Fetched { start, stable: end, end, records, ..Fetched::default() }
+}
+
+fn cursor(end: i64) -> Cursor {
+    let mark = Some(SourceMark { epoch: 1, current_at: Wall(0), batch_epoch: Some(0), first_start: Some(0) });
+    Cursor::new(MirrorStatus { start: 0, end, mark }, 1, None, Wall(0)).unwrap()
+}
+
+fn take(cursor: &mut Cursor, fetched: &Fetched, time: i64) -> Result<Copied, MirrorError> {
+    cursor.take(fetched, Wall(time)..Wall(time), Some(10_000))
+}
+
+#[test]
+fn a_start_within_a_batch_is_followed_and_what_was_missed_is_named() {
+    let mut cursor = cursor(2);
+    take(&mut cursor, &Fetched { is_out_of_range: true, ..fetched(7, &[], 8) }, 0).unwrap();
+    assert_eq!((cursor.end(), cursor.fetch_offset()), (2, 7));
+    let copied = take(&mut cursor, &fetched(7, &[6], 8), 0).unwrap();
+    let [MirrorRequest::Append(batches), MirrorRequest::StartAt(7)] = &copied.requests[..] else {
+        panic!("{copied:?}")
+    };
+    assert!(batches.iter().flat_map(|it| record::decode_batch(it).unwrap()).map(|(offset, _)| offset).eq([6, 7]));
+    assert_eq!(copied.missed, Some(2..7));
+}
+
+#[test]
+fn only_a_late_mirror_that_meets_compaction_can_have_missed_tombstones() {
+    assert_eq!(take(&mut cursor(2), &fetched(0, &[4], 6), 10_001).unwrap_err(), MirrorError::MissedTombstones);
+    for (end, time) in [(2, 10_000), (4, 10_001), (0, 10_001)] {
+        take(&mut cursor(end), &fetched(0, &[4], 6), time).unwrap();
+    }
+    let mut idle = cursor(2);
+    take(&mut idle, &fetched(0, &[], 2), 50_000).unwrap();
+    take(&mut idle, &fetched(0, &[4], 6), 51_000).unwrap();
+}
+
+#[test]
+fn a_lagging_high_watermark_is_no_truncation() {
+    take(&mut cursor(4), &fetched(0, &[], 2), 0).unwrap();
+    for answer in [Fetched { is_out_of_range: true, ..fetched(0, &[], 3) }, fetched(0, &[3], 5)] {
+        assert_eq!(take(&mut cursor(4), &answer, 0).unwrap_err(), MirrorError::Truncated { from: 3, end: 4 });
+    }
+}
+
+#[test]
+fn a_cut_batch_waits_and_a_damaged_one_is_refused() {
+    let whole = fetched(0, &[0, 2], 4);
+    let batch_bytes = whole.records.len() / 2;
+    for at in 0..whole.records.len() {
+        let mut cut = cursor(0);
+        take(&mut cut, &Fetched { records: whole.records.slice(..at), ..whole.clone() }, 0).unwrap();
+        assert_eq!(cut.end(), if at < batch_bytes { 0 } else { 2 });
+        let mut damaged = whole.records.to_vec();
+        damaged[at] ^= 0x80;
+        let mut stopped = cursor(0);
+        let outcome = take(&mut stopped, &Fetched { records: damaged.into(), ..whole.clone() }, 0);
+        // The checksum does not cover offset, length and epoch.
+        assert!(outcome.is_err() || stopped.end() == cut.end() || at % batch_bytes < 16, "{at}");
+    }
+}
+
+#[test]
+fn only_what_is_deleted_after_the_first_look_is_missed() {
+    for first_start in [0, 5] {
+        let mut cursor = Cursor::new(MirrorStatus::default(), 0, None, Wall(0)).unwrap();
+        assert_eq!(take(&mut cursor, &fetched(first_start, &[], first_start), 0).unwrap().missed, None);
+        assert_eq!(take(&mut cursor, &fetched(9, &[], 9), 0).unwrap().missed, Some(first_start..9));
+    }
+}
+
+#[test]
+fn a_longer_log_without_the_copied_epoch_has_diverged() {
+    let mirror = MirrorStatus {
+        start: 0,
+        end: 80,
+        mark: Some(SourceMark { epoch: 2, batch_epoch: Some(1), ..SourceMark::default() }),
+    };
+    let open = |epoch| Cursor::new(mirror, 3, Some(source::EpochEnd { epoch, offset: 100 }), Wall(0)).err();
+    assert_eq!([0, 1, 2].map(open), [Some(MirrorError::Diverged), None, None]);
+}

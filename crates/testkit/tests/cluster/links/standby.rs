@@ -1,0 +1,92 @@
+//! One muster stands by for another.
+
+use std::time::Duration;
+
+use testkit::{Cluster, Folder, Node, Start};
+
+use super::{shell, status_says};
+use crate::support::wait_voters;
+
+const LIMIT: Duration = Duration::from_secs(60);
+
+fn source(folder: &Folder) -> anyhow::Result<Node> {
+    let mut node = Node::new("source", folder.path())?;
+    node.start(&Start::Up)?;
+    node.wait_ready(LIMIT)?;
+    Ok(node)
+}
+
+#[test]
+fn a_promoted_copy_has_the_same_offsets_positions_and_schemas() {
+    Folder::scenario("link", |folder| {
+        let old = source(folder)?;
+        let new = Cluster::start(folder, 1)?;
+        let registries =
+            format!("FROM=http://{}/schema-registry; TO=http://{}/schema-registry", old.api, new.nodes[0].api);
+        let shell = shell(folder, old.kafka, &new.nodes[0])?.with(&registries);
+        shell.run(r#"client $OLD create orders 1 retention.ms=-1 && client $OLD transact orders commit abort commit abort &&
+            client $OLD trim orders 3 && client $OLD commit billing orders 25 && muster topic create orders &&
+            for type in int long; do
+                curl -fsS $FROM/subjects/a%2Fb/versions -H 'content-type: application/json' -d '{"schema": "\"'$type'\""}'
+            done && curl -fsS -X DELETE $FROM/subjects/a%2Fb/versions/1"#)?;
+        shell.fails("muster link create old --from $OLD", "exist here already: orders")?;
+        shell.fails("muster link create old --from $NEW", "this cluster itself")?;
+        shell.fails("muster link create old --from $OLD --topic absent", "which the source lacks")?;
+        shell.fails(
+            &format!("muster link create old --from 127.0.0.1:{}", testkit::free_port()?),
+            "cannot be reached",
+        )?;
+        shell.run(
+            r#"muster topic delete orders && echo "links: [{name: old, from: '$OLD', registry: '$FROM'}]" > link.yaml &&
+            muster apply --yes -f link.yaml && muster diff -f link.yaml"#,
+        )?;
+        shell.soon_says("same orders", "alike")?;
+        shell.fails("echo early | kcat -b $NEW -P -t orders", "Policy violation")?;
+        shell.fails("muster topic grow orders --partitions 2", "read-only")?;
+        shell.fails("client $NEW trim orders 9", "POLICY_VIOLATION")?;
+        shell.fails("muster topic configure orders --config cleanup.policy=compact", "read-only")?;
+        shell.fails("muster link delete old", "promote")?;
+        shell.soon_says("curl -fsS $MUSTER_API/metrics", "muster_link_lag_records{link=\"old\"} 0")?;
+        shell.run("muster link promote old && muster link delete old && echo later | kcat -b $NEW -P -t orders")?;
+        shell.says("kcat -b $NEW -q -e -f '%o ' -G billing orders", "25 26 27 28 29 30 31 44 ")?;
+        shell.says("muster export", "retention.ms")?;
+        shell.says("curl -fsS $TO/subjects/a%2Fb/versions $TO/schemas/ids/1/schema", "[2]\"int\"")
+    });
+}
+
+#[test]
+#[ignore = "part of make test-long"]
+fn a_standby_survives_its_nodes_and_takes_over_from_a_dead_source() {
+    Folder::scenario("standby", |folder| {
+        let mut old = source(folder)?;
+        let mut new = Cluster::start(folder, 3)?;
+        let shell = shell(folder, old.kafka, &new.nodes[0])?;
+        shell.run("client $OLD create orders 6 && muster link create old --from $OLD")?;
+        wait_voters(&new.nodes[0], "orders", 3)?;
+        let mut load =
+            shell.start("load", "until [ -e stop ]; do client $OLD transact orders commit abort commit; done")?;
+        shell.fails("muster link promote old", "stop its producers")?;
+        for node in &mut new.nodes {
+            node.kill()?;
+            shell.run("seq 20000 | sed 's/$/:x/' | kcat -b $OLD -P -K: -t orders")?;
+            node.start(&Start::Up)?;
+            node.wait_ready(LIMIT)?;
+        }
+        shell.run("touch stop")?;
+        load.wait(LIMIT)?;
+        old.kill()?;
+        old.start(&Start::Up)?;
+        old.wait_ready(LIMIT)?;
+        shell.run("client $OLD transact orders commit")?;
+        shell.soon_says("same orders", "alike")?;
+        shell.run(
+            "muster backup create --store $PWD/store && muster backup restore latest --store $PWD/store --topic orders --as again",
+        )?;
+        shell.run("dump $NEW again | cmp - old && echo writable | kcat -b $NEW -P -t again")?;
+        old.kill()?;
+        status_says(&shell, "cannot be reached")?;
+        shell.says("muster status || true", "link old cannot copy everything")?;
+        shell.says("muster link promote old --force", "The copy may lack")?;
+        shell.run("dump $NEW orders | cmp - old && client $NEW transact orders commit").map(drop)
+    });
+}

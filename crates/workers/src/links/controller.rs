@@ -1,0 +1,310 @@
+//! The work of the leader of `__meta` for one link: it measures the lag, records the obstacles, and decides on a promotion.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base::simulation::{Plant, planted};
+use base::{GroupId, Millis, Mono};
+use engine::{Request, Target};
+use futures::StreamExt;
+use metadata::Metadata;
+use metadata::links::{LinkPhase, LinkStep};
+use parking_lot::Mutex;
+use ports::LinkLag;
+use rpc::human;
+use stream::mirror::source::SourceGroup;
+use stream::mirror::{MirrorRequest, MirrorState};
+
+use super::positions::{MirrorEnds, Positions};
+use super::survey::Surveyed;
+use super::{ANSWER_WITHIN, Link, PARTITIONS_AT_ONCE};
+use crate::Result;
+use crate::context::race;
+
+const ROUND_EVERY: Millis = Millis(1_000);
+const DRAINING_PAUSE: Millis = Millis(200);
+const DEFINITIONS_EVERY: Millis = Millis(5_000);
+/// Failures become obstacles after this time, because each change of a leader causes some.
+const FAILURES_COUNT_AFTER: Millis = Millis(3_000);
+/// A transaction becomes an obstacle after this time, which is Kafka's default for its timeout.
+const TRANSACTION_PATIENCE: Millis = Millis(60_000);
+/// A promotion needs a source that has not grown for this long, ...
+const QUIET: Millis = Millis(2_000);
+/// ... and waits this long for that and all else.
+const DRAINING_PATIENCE: Millis = Millis(10_000);
+const GROUPS_AT_ONCE: usize = 8;
+const REASONS_MAX: usize = 20;
+const REASON_COLUMNS_MAX: usize = 400;
+
+pub(super) async fn run(link: Link) {
+    if !link.record.phase.copies() {
+        return promote(&link).await;
+    }
+    let definitions = Mutex::new(None);
+    let copy_definitions = async {
+        loop {
+            let obstacles = link.copy_definitions().await;
+            *definitions.lock() = Some(obstacles);
+            link.context.sleep(DEFINITIONS_EVERY).await;
+        }
+    };
+    let controller = Controller {
+        link: &link,
+        definitions: &definitions,
+        source_ends: Ages::default(),
+        held_at: Ages::default(),
+        failing_since: None,
+        readers: BTreeSet::new(),
+    };
+    race(copy_definitions, controller.run()).await;
+}
+
+/// Remembers since when each partition has had its offset.
+#[derive(Default)]
+struct Ages(BTreeMap<GroupId, (Option<i64>, Mono)>);
+
+impl Ages {
+    fn of(&mut self, group: GroupId, offset: Option<i64>, now: Mono) -> Millis {
+        let known = self.0.entry(group).or_insert((offset, now));
+        if known.0 != offset {
+            *known = (offset, now);
+        }
+        now.since(known.1)
+    }
+}
+
+#[derive(Default)]
+struct Findings {
+    failures: Vec<String>,
+    lag: LinkLag,
+}
+
+struct Controller<'a> {
+    link: &'a Link,
+    /// The last attempt to copy the definitions has met these obstacles.
+    definitions: &'a Mutex<Option<Vec<String>>>,
+    source_ends: Ages,
+    /// These are the offsets at which open transactions hold mirrors back.
+    held_at: Ages,
+    failing_since: Option<Mono>,
+    /// These groups have had positions in the link's topics.
+    readers: BTreeSet<String>,
+}
+
+impl Drop for Controller<'_> {
+    fn drop(&mut self) {
+        self.link.all.lags.lock().remove(&self.link.name);
+    }
+}
+
+impl Controller<'_> {
+    async fn run(mut self) {
+        let link = self.link;
+        let context = &link.context;
+        let is_draining = |state: &Metadata| link.current(state).phase == LinkPhase::Draining;
+        loop {
+            let next = context.deadline(ROUND_EVERY);
+            let state = context.metadata();
+            let step = match is_draining(&state) {
+                true => Some(self.drain().await),
+                false => self.follow(&state).await,
+            };
+            if let Some(step) = step
+                && let Err(failure) = link.step(step).await
+            {
+                tracing::debug!(
+                    link = link.name,
+                    reason = failure.message,
+                    "cannot record a link's progress; trying again"
+                );
+                context.sleep(ROUND_EVERY).await;
+            }
+            race(context.until(is_draining), context.clock.sleep_until(next)).await;
+        }
+    }
+
+    async fn follow(&mut self, state: &Metadata) -> Option<LinkStep> {
+        let began = self.link.context.now().mono;
+        let failures =
+            self.round(state, false).await.map_or_else(|failure| vec![failure.message], |found| found.failures);
+        self.failing_since = self.failing_since.or(Some(began)).filter(|_| !failures.is_empty());
+        if self.failing_since.is_some_and(|since| self.link.context.elapsed(since) < FAILURES_COUNT_AFTER) {
+            return None;
+        }
+        let obstacles = bounded(self.definitions.lock().clone()?.into_iter().chain(failures));
+        (obstacles != self.link.current(state).obstacles).then_some(LinkStep::Obstacles(obstacles))
+    }
+
+    async fn drain(&mut self) -> LinkStep {
+        let link = self.link;
+        let began = link.context.now().mono;
+        loop {
+            let mut reasons = link.copy_definitions().await;
+            let state = link.context.metadata();
+            match self.round(&state, true).await {
+                Ok(found) => reasons.extend(found.failures.into_iter().chain(found.lag.unfinished)),
+                Err(failure) => reasons.push(failure.message),
+            }
+            let record = link.current(&state);
+            let reasons = bounded(record.stops().chain(reasons));
+            if reasons.is_empty() {
+                return LinkStep::Drained(state.mirrors_digest(record));
+            }
+            if link.context.elapsed(began) >= DRAINING_PATIENCE {
+                return LinkStep::Refuse(reasons);
+            }
+            link.context.sleep(DRAINING_PAUSE).await;
+        }
+    }
+
+    async fn round(&mut self, state: &Metadata, is_final: bool) -> Result<Findings> {
+        let link = self.link;
+        let mut topics = Vec::from_iter(link.current(state).topics.keys().cloned());
+        let cluster = link.describe((!is_final).then_some(&topics)).await?;
+        let is_missing =
+            |name: &&String| link.record.spec.selects(name) && !link.current(state).topics.contains_key(*name);
+        topics.extend(cluster.topics.keys().filter(is_missing).cloned());
+        let partitions = link.survey(state, &cluster).await;
+        let mut found = self.judge(&partitions).await;
+        for name in topics {
+            let counts = cluster.topics.get(&name).zip(state.topics.get(&name));
+            if counts.is_none_or(|(there, here)| there.partitions.len() != here.partitions.len()) {
+                found.lag.topics.remove(&name);
+            }
+            if found.lag.topics.entry(name.clone()).or_default().is_none() {
+                found.lag.unfinished.push(format!("topic {name} could not be compared with the source"));
+            }
+        }
+        let ends = partitions
+            .into_iter()
+            .filter_map(|it| Some(((it.source.topic, it.source.number), it.ends.ok()?.here)))
+            .collect();
+        self.copy_groups(state, &ends, is_final, &mut found).await;
+        found.lag.unfinished = bounded(found.lag.unfinished);
+        link.all.lags.lock().insert(link.name.clone(), found.lag.clone());
+        Ok(found)
+    }
+
+    async fn judge(&mut self, partitions: &[Surveyed]) -> Findings {
+        let now = self.link.context.now();
+        let mut found = Findings::default();
+        found.lag.measured = now.wall;
+        let mut failed = BTreeMap::<&str, Vec<String>>::new();
+        let mut held = None;
+        for Surveyed { group, source, ends } in partitions {
+            let topic = &source.topic;
+            let lag = found.lag.topics.entry(topic.clone()).or_insert(Some(0));
+            *lag = lag.zip(ends.as_ref().ok()).map(|(lag, ends)| lag.saturating_add(ends.there.abs_diff(ends.here)));
+            let ends = match ends {
+                Ok(ends) => ends,
+                Err(failure) => {
+                    failed.entry(&failure.message).or_default().push(format!("{topic}/{}", source.number));
+                    continue;
+                }
+            };
+            let held_for = self.held_at.of(*group, ends.is_held.then_some(ends.here), now.mono);
+            if ends.is_held && held.is_none_or(|(longest, _)| held_for > longest) {
+                held = Some((held_for, source));
+            }
+            if self.source_ends.of(*group, Some(ends.there), now.mono) < QUIET {
+                found.lag.unfinished.push(format!(
+                    "topic {topic} has not been quiet at the source for {}; stop its producers",
+                    human::duration(QUIET.0)
+                ));
+            } else if ends.here < ends.there && !planted(Plant::LinkPromotedWithLag) {
+                found.lag.unfinished.push(format!("topic {topic} is not completely copied"));
+            }
+        }
+        for (failure, names) in failed {
+            let others = if names.len() > 1 { " and others" } else { "" };
+            found.failures.push(format!("partition {}{others}: {failure}", names[0]));
+        }
+        if let Some((held_for, source)) = held.filter(|(held_for, _)| *held_for >= QUIET)
+            && !planted(Plant::LinkPromotedWithLag)
+        {
+            let name =
+                self.link.source.open_transaction(source).await.unwrap_or_else(|| "of an unknown producer".into());
+            let list = if held_for < TRANSACTION_PATIENCE { &mut found.lag.unfinished } else { &mut found.failures };
+            list.insert(
+                0,
+                format!("the open transaction {name} holds back partition {}/{}", source.topic, source.number),
+            );
+        }
+        found
+    }
+
+    async fn copy_groups(&mut self, state: &Metadata, ends: &MirrorEnds, is_final: bool, found: &mut Findings) {
+        let mut groups = Vec::new();
+        for listed in self.link.source.groups().await {
+            match listed {
+                Ok(listed) => groups.extend(listed),
+                Err(error) => found.failures.push(format!("groups: {error}")),
+            }
+        }
+        // Brokers report no error for groups whose coordinator is being elected. They just do not list them.
+        let unlisted = &self.readers - &groups.iter().map(|group| group.name.clone()).collect();
+        groups.extend(unlisted.into_iter().map(|name| SourceGroup { name, coordinator: None, has_members: true }));
+        groups.sort_by(|a, b| a.name.cmp(&b.name));
+        // A group with members prevents the promotion anyway, unless it reads only other topics.
+        let copies = Vec::from_iter(
+            groups.iter().map(|group| self.link.copy_positions(state, group, ends, is_final && !group.has_members)),
+        );
+        let outcomes: Vec<_> = futures::stream::iter(copies).buffered(GROUPS_AT_ONCE).collect().await;
+        for (group, outcome) in groups.iter().zip(outcomes) {
+            match outcome {
+                Ok(Positions::Unrelated) => _ = self.readers.remove(&group.name),
+                Ok(positions) => {
+                    self.readers.insert(group.name.clone());
+                    // After a change, the ends have to be read again: the group may have written results just before it.
+                    if group.has_members || positions == Positions::Changed {
+                        found
+                            .lag
+                            .unfinished
+                            .push(format!("group {:?} is active at the source; stop its consumers", group.name));
+                    }
+                }
+                Err(failure) => found.failures.push(format!("group {:?}: {failure}", group.name)),
+            }
+        }
+    }
+}
+
+/// Reasons quote the source, and are stored in the cluster's state.
+fn bounded(reasons: impl IntoIterator<Item = String>) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    let shortened = reasons.into_iter().map(|reason| human::shorten(&reason, REASON_COLUMNS_MAX));
+    shortened.filter(|reason| seen.insert(reason.clone())).take(REASONS_MAX).collect()
+}
+
+async fn promote(link: &Link) {
+    let context = &link.context;
+    let mut promoted = BTreeSet::new();
+    loop {
+        let state = context.metadata();
+        let record = link.current(&state);
+        if record.phase != LinkPhase::Promoting {
+            return;
+        }
+        let groups = Vec::from_iter(state.mirrors(record).filter(|group| !promoted.contains(group)));
+        let asks = Vec::from_iter(groups.iter().map(|&group| {
+            context.request(
+                ANSWER_WITHIN,
+                Target::Leader(group),
+                Request::Mirror { group, request: MirrorRequest::Set(MirrorState::Promoted) },
+            )
+        }));
+        let outcomes: Vec<_> = futures::stream::iter(asks).buffered(PARTITIONS_AT_ONCE).collect().await;
+        promoted.extend(groups.iter().zip(outcomes).filter(|(_, outcome)| outcome.is_ok()).map(|(group, _)| *group));
+        let stuck =
+            groups.iter().filter(|group| !promoted.contains(group)).filter_map(|group| state.partitions.get(group));
+        let obstacles = bounded(stuck.map(|it| {
+            format!("partition {}/{} has no leader; start its nodes, or delete the topic", it.topic, it.partition)
+        }));
+        // A step that fails is repeated.
+        if obstacles.is_empty() {
+            let _ = link.step(LinkStep::Promoted).await;
+        } else if obstacles != record.obstacles {
+            let _ = link.step(LinkStep::Obstacles(obstacles)).await;
+        }
+        context.sleep(DRAINING_PAUSE).await;
+    }
+}

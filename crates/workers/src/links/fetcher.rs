@@ -1,0 +1,182 @@
+//! Copies records from one broker of the source. The next fetch is under way while the last one is written.
+
+use std::ops::Range;
+
+use base::{GroupId, Millis, Mono, Wall};
+use engine::{Reply, Request, Target};
+use futures::StreamExt;
+use futures::future::join;
+use metadata::links::LinkStep;
+use parking_lot::Mutex;
+use stream::mirror::source::{Fetched, SourcePartition, SourceResult};
+use stream::mirror::{Copied, Cursor, MirrorError, MirrorRequest, MirrorStatus};
+use stream::topic::Compaction;
+
+use super::survey::Progress;
+use super::{ANSWER_WITHIN, Link, PARTITIONS_AT_ONCE, obstacle};
+use crate::retry::{Backoff, Retry};
+use crate::{Failure, Result};
+
+const RETRY_PAUSE: Millis = Millis(300);
+const RETRY: Retry = Retry::every(RETRY_PAUSE).doubling_to(Millis(5_000));
+/// Each may need a connection to the source.
+const OPENED_AT_ONCE: usize = 8;
+
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Assignment {
+    pub group: GroupId,
+    pub term: u64,
+    pub source: SourcePartition,
+}
+
+struct Mirror<'a> {
+    link: &'a Link,
+    assignment: Assignment,
+    cursor: Option<Cursor>,
+    retry_at: Mono,
+    backoff: Option<Backoff>,
+    /// The cursor is ahead of the partition by this.
+    unwritten: Option<(Copied, Progress)>,
+}
+
+pub(super) async fn run(link: &Link, assignments: Vec<Assignment>, bytes_max: &Mutex<i32>) {
+    let context = &link.context;
+    let mut mirrors = Vec::from_iter(assignments.into_iter().map(|assignment| Mirror {
+        link,
+        assignment,
+        cursor: None,
+        retry_at: Mono(0),
+        backoff: None,
+        unwritten: None,
+    }));
+    loop {
+        let now = context.now();
+        let due = Vec::from_iter(
+            mirrors.iter_mut().filter(|it| it.cursor.is_none() && it.retry_at <= now.mono).map(Mirror::open),
+        );
+        futures::stream::iter(due).buffer_unordered(OPENED_AT_ONCE).count().await;
+        let ask =
+            |(at, it): (usize, &Mirror)| Some((at, (it.assignment.source.clone(), it.cursor.as_ref()?.fetch_offset())));
+        let (places, wanted): (Vec<_>, Vec<_>) = mirrors.iter().enumerate().filter_map(ask).unzip();
+        if wanted.is_empty() {
+            context.sleep(RETRY_PAUSE).await;
+            continue;
+        }
+        let bytes_max = *bytes_max.lock();
+        let writes = Vec::from_iter(mirrors.iter_mut().filter(|it| it.unwritten.is_some()).map(Mirror::write));
+        let written = futures::stream::iter(writes).buffer_unordered(PARTITIONS_AT_ONCE).count();
+        let (answers, _) = join(link.source.fetch(&wanted, bytes_max), written).await;
+        let during = now.wall..context.now().wall;
+        for (at, answer) in places.into_iter().zip(answers.unwrap_or_else(|error| vec![Err(error); wanted.len()])) {
+            if let Err(failure) = mirrors[at].take(answer, during.clone()).await {
+                mirrors[at].fail(failure);
+            }
+        }
+        // A broker fills its answer from the first partition on, so the others would starve.
+        mirrors.sort_by_key(|it| it.unwritten.is_some());
+    }
+}
+
+impl Mirror<'_> {
+    async fn ask(&self, request: MirrorRequest) -> Result<Reply> {
+        if self.link.context.node.leading_term(self.assignment.group) != Some(self.assignment.term) {
+            return Err(obstacle("its leader here is changing"));
+        }
+        self.link
+            .context
+            .request(ANSWER_WITHIN, Target::Here, Request::Mirror { group: self.assignment.group, request })
+            .await
+    }
+
+    fn report(&mut self, progress: Progress) {
+        self.backoff.take_if(|_| progress.failure.is_none());
+        self.link.all.mirrors.lock().insert(self.assignment.group, Progress { term: self.assignment.term, ..progress });
+    }
+
+    fn fail(&mut self, failure: Failure) {
+        self.cursor = None;
+        let now = self.link.context.now().mono;
+        self.retry_at = now.plus(self.backoff.get_or_insert(RETRY.begin(now)).next_pause(now).unwrap_or_default());
+        self.report(Progress { failure: Some(failure.message), ..Progress::default() });
+    }
+
+    async fn stop_if_final<T>(&self, outcome: std::result::Result<T, MirrorError>) -> Result<T> {
+        if let Err(error) = &outcome
+            && error.is_final()
+        {
+            self.link.step(LinkStep::Stop(self.assignment.group, error.to_string())).await?;
+        }
+        outcome.map_err(|error| obstacle(error.to_string()))
+    }
+
+    async fn open(&mut self) {
+        match self.new_cursor().await {
+            Ok(cursor) => self.cursor = Some(cursor),
+            Err(failure) => self.fail(failure),
+        }
+    }
+
+    async fn status(&self) -> Result<MirrorStatus> {
+        match self.ask(MirrorRequest::Status).await? {
+            Reply::Mirror(status) => Ok(status),
+            _ => Err(Failure::unexpected_reply()),
+        }
+    }
+
+    async fn new_cursor(&self) -> Result<Cursor> {
+        let source = &self.assignment.source;
+        let mut status = self.status().await?;
+        if status.mark.is_some_and(|mark| mark.epoch < source.epoch) {
+            // Records from the source's previous leader may still be on their way through Raft, and have to be checked too.
+            self.ask(MirrorRequest::StartAt(0)).await?;
+            status = self.status().await?;
+        }
+        let epoch_end = match status.mark.filter(|_| status.end > 0) {
+            Some(mark) if mark.epoch > source.epoch => {
+                return Err(obstacle("the source names an earlier leader than it did before"));
+            }
+            Some(mark) if mark.epoch < source.epoch => Some(self.link.source.epoch_end(source, mark.epoch).await?),
+            _ => None,
+        };
+        self.stop_if_final(Cursor::new(status, source.epoch, epoch_end, self.link.context.now().wall)).await
+    }
+
+    async fn take(&mut self, answer: SourceResult<Fetched>, during: Range<Wall>) -> Result<()> {
+        // Without a cursor, the write before this fetch has failed.
+        let Some(cursor) = &mut self.cursor else { return Ok(()) };
+        let fetched = answer?;
+        let compaction = self
+            .link
+            .context
+            .metadata()
+            .partition_config(self.assignment.group)
+            .and_then(|config| Compaction::of(&config));
+        let copied = cursor.take(&fetched, during, compaction.map(|rules| rules.delete_retention_ms));
+        let is_held = (fetched.stable..fetched.end).contains(&cursor.fetch_offset());
+        let progress =
+            Progress { end: cursor.end(), source_epoch: self.assignment.source.epoch, is_held, ..Progress::default() };
+        match self.stop_if_final(copied).await? {
+            copied if copied.requests.is_empty() => self.report(progress),
+            copied => self.unwritten = Some((copied, progress)),
+        }
+        Ok(())
+    }
+
+    async fn write(&mut self) {
+        let Some((copied, progress)) = self.unwritten.take() else { return };
+        match self.carry_out(copied).await {
+            Ok(()) => self.report(progress),
+            Err(failure) => self.fail(failure),
+        }
+    }
+
+    async fn carry_out(&self, copied: Copied) -> Result<()> {
+        if let Some(missed) = copied.missed {
+            self.link.step(LinkStep::Missed(self.assignment.group, missed.start, missed.end)).await?;
+        }
+        for request in copied.requests {
+            self.ask(request).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,44 @@
+//! The port through which links read their sources.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use auth::acl::Acl;
+use metadata::links::LinkSpec;
+use stream::mirror::source::{
+    EpochEnd, Fetched, Position, SourceCluster, SourceGroup, SourcePartition, SourceResult, SourceSetting,
+};
+
+pub trait Sources: Send + Sync {
+    /// The first request opens the connections.
+    fn open(&self, spec: &LinkSpec) -> Arc<dyn Source>;
+}
+
+/// A cluster that speaks Kafka's protocol. The partitions of one call have the same leader, and the results are in their order.
+#[async_trait]
+pub trait Source: Send + Sync {
+    /// Describes these topics, or all. The other calls use the brokers that this has found.
+    async fn describe(&self, topics: Option<&[String]>) -> SourceResult<SourceCluster>;
+    async fn settings(&self, topics: &[String]) -> SourceResult<BTreeMap<String, SourceResult<Vec<SourceSetting>>>>;
+    /// Returns the answer of each broker.
+    async fn groups(&self) -> Vec<SourceResult<Vec<SourceGroup>>>;
+    /// With `stable`, it fails while a transaction is about to change one.
+    async fn positions(&self, group: &SourceGroup, stable: bool) -> SourceResult<Vec<Position>>;
+    /// A source without an authorizer returns `None`.
+    async fn acls(&self) -> SourceResult<Option<Vec<SourceResult<Acl>>>>;
+    /// Waits a moment if there are no records. A throttled fetch has no results at all.
+    async fn fetch(
+        &self,
+        wanted: &[(SourcePartition, i64)],
+        bytes_max: i32,
+    ) -> SourceResult<Vec<SourceResult<Fetched>>>;
+    /// Returns the high watermarks.
+    async fn ends(&self, partitions: &[SourcePartition]) -> SourceResult<Vec<SourceResult<i64>>>;
+    /// Returns the offset at which the records up to `epoch` end in the leader's log.
+    async fn epoch_end(&self, partition: &SourcePartition, epoch: i32) -> SourceResult<EpochEnd>;
+    /// Names the oldest one.
+    async fn open_transaction(&self, partition: &SourcePartition) -> Option<String>;
+    /// Imports what this cluster's schema registry lacks of the source's.
+    async fn copy_schemas(&self) -> SourceResult<()>;
+}
