@@ -28,7 +28,7 @@ struct Input {
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Output {
     name: String,
-    /// What the copy may lack.
+    /// Each line names data of the source that the copy may lack.
     losses: Vec<String>,
 }
 

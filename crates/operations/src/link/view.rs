@@ -26,9 +26,9 @@ pub(super) struct LinkView {
     /// How long ago the source last answered.
     pub measured_ago_ms: Option<u64>,
     pub topics: Vec<TopicView>,
-    /// What cannot be copied, and why.
+    /// Each line names something that the link cannot copy, and the reason.
     pub obstacles: Vec<String>,
-    /// What else prevents a promotion.
+    /// These conditions also prevent a promotion, such as active producers at the source.
     pub unfinished: Vec<String>,
     /// The last records of each topic that the source deleted before they were copied.
     pub missed: Vec<String>,

@@ -11,7 +11,7 @@ use minicbor::{Decode, Encode};
 
 pub use self::cursor::{Copied, Cursor, MirrorError};
 
-/// What a mirror remembers of its source, so that its next leader notices if the source has lost records.
+/// A mirror stores this about its source, so that its next leader notices if the source has lost records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct SourceMark {
     /// The log of the source's leader of this epoch had all that is copied.
