@@ -411,6 +411,10 @@ impl MultiRaft {
     pub fn evict(&mut self, group: GroupId, index: u64) {
         if let Some(replica) = self.groups.get_mut(group) {
             replica.raw.mut_store().evict(index);
+            let unstable = &mut replica.raw.raft.raft_log.unstable.entries;
+            if unstable.is_empty() {
+                unstable.shrink_to_fit();
+            }
         }
     }
 

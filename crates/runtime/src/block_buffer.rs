@@ -11,6 +11,8 @@ const BLOCK_BYTES: usize = 4_096;
 const HUGE_PAGE_BYTES: usize = 2 << 20;
 /// Smaller buffers are ordinary memory, so that a node with little load needs no huge page.
 const POOLED_BYTES_MIN: usize = 16 << 10;
+/// The same for buffers that are kept for long, of which there can be many.
+const KEPT_POOLED_BYTES_MIN: usize = 512 << 10;
 /// While a process uses this many huge pages, further buffers are ordinary memory too.
 const HUGE_PAGES_MAX: usize = 16;
 
@@ -42,7 +44,7 @@ fn huge_page() -> Option<Vec<u8>> {
     drop(pool);
     let mut memory = vec![0; 2 * HUGE_PAGE_BYTES];
     let page = aligned(&memory, HUGE_PAGE_BYTES, HUGE_PAGE_BYTES);
-    crate::sys::use_huge_pages(&mut memory[page]);
+    crate::sys::use_huge_pages(&mut memory, page);
     Some(memory)
 }
 
@@ -57,6 +59,16 @@ impl BlockBuffer {
         {
             return BlockBuffer { range: aligned(&memory, HUGE_PAGE_BYTES, len), memory, pooled: true };
         }
+        BlockBuffer::ordinary(len)
+    }
+
+    /// A buffer that outlives its disk operation, as that of a read does.
+    #[must_use]
+    pub fn to_keep(len: usize) -> BlockBuffer {
+        if len < KEPT_POOLED_BYTES_MIN { BlockBuffer::ordinary(len) } else { BlockBuffer::new(len) }
+    }
+
+    fn ordinary(len: usize) -> BlockBuffer {
         let memory = vec![0; len + BLOCK_BYTES];
         BlockBuffer { range: aligned(&memory, BLOCK_BYTES, len), memory, pooled: false }
     }

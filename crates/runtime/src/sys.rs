@@ -70,15 +70,18 @@ pub fn clock_is_synchronized() -> io::Result<bool> {
     }
 }
 
-/// Asks for huge pages behind page-aligned memory, and clears it so that it gets them when it is next touched. Where the
-/// system has none, it keeps small pages.
-pub fn use_huge_pages(memory: &mut [u8]) {
+/// Asks for huge pages behind a part of the memory. Where the system has none, it keeps small pages. All pages are given back, so
+/// that the part gets new ones when it is next touched, and the rest takes none.
+pub fn use_huge_pages(memory: &mut [u8], part: std::ops::Range<usize>) {
+    advise(&mut memory[part], libc::MADV_HUGEPAGE);
+    advise(memory, libc::MADV_DONTNEED);
+}
+
+fn advise(memory: &mut [u8], advice: libc::c_int) {
     const PAGE_BYTES_MAX: usize = 64 << 10;
-    assert!(memory.len().is_multiple_of(PAGE_BYTES_MAX), "the advice must not reach beyond the memory");
-    for advice in [libc::MADV_HUGEPAGE, libc::MADV_DONTNEED] {
-        // SAFETY: the range is borrowed exclusively and ends with a page. At most, its bytes become zeros.
-        unsafe { libc::madvise(memory.as_mut_ptr().cast(), memory.len(), advice) };
-    }
+    let Some(pages) = memory.get_mut(memory.as_ptr().addr().wrapping_neg() % PAGE_BYTES_MAX..) else { return };
+    // SAFETY: the range is borrowed exclusively and consists of whole pages. At most, its bytes become zeros.
+    unsafe { libc::madvise(pages.as_mut_ptr().cast(), pages.len() - pages.len() % PAGE_BYTES_MAX, advice) };
 }
 
 /// How the scheduler chooses a thread.

@@ -68,7 +68,12 @@ impl Replicas {
     /// Returns what the readers of partitions have to learn.
     pub fn take_updates(&mut self) -> impl Iterator<Item = (GroupId, stream::Update)> {
         for (group, index) in self.partitions.cache.evict(self.config.segment_bytes / CACHE_SHARE) {
-            let Some(partition) = self.groups.get_mut(&group).and_then(Group::as_partition_mut) else { continue };
+            let Some(replica) = self.groups.get_mut(&group) else { continue };
+            if replica.waiters.is_empty() {
+                // An empty map keeps its last node, which adds up with thousands of partitions.
+                replica.waiters.clear();
+            }
+            let Some(partition) = replica.as_partition_mut() else { continue };
             partition.evict(index);
             self.raft.evict(group, index);
             self.partitions.unpublished.insert(group);

@@ -66,7 +66,7 @@ pub(super) fn write(
 /// Reads `len` bytes; fewer at the end of the file.
 pub(super) fn read(direct: &File, offset: u64, len: usize) -> io::Result<Bytes> {
     let skipped = (offset % BLOCK as u64) as usize;
-    let mut buffer = BlockBuffer::new((skipped + len).next_multiple_of(BLOCK));
+    let mut buffer = BlockBuffer::to_keep((skipped + len).next_multiple_of(BLOCK));
     let mut filled = 0;
     while filled < buffer.len() {
         let at = offset - skipped as u64 + filled as u64;
