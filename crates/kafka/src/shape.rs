@@ -6,6 +6,7 @@
 //! that the listener takes, and nothing else; nothing is allocated.
 
 pub(crate) mod generate;
+pub(crate) mod responses;
 
 use base::limits::KAFKA_REQUEST_ELEMENTS_MAX;
 
@@ -328,7 +329,7 @@ pub(crate) enum ShapeError {
 
 /// Checks header and body of a request. How many bytes follow them.
 pub(crate) fn check(kind: &Supported, version: i16, request: &[u8]) -> Result<usize, ShapeError> {
-    let mut walk = Walk { rest: request, elements: 0, version, flexible: false };
+    let mut walk = Walk { rest: request, elements_left: KAFKA_REQUEST_ELEMENTS_MAX, version, flexible: false };
     walk.skip(8)?; // API, version, correlation id.
     walk.shape(&Text)?; // The client's id is in the old encoding in both headers.
     walk.flexible = kind.is_flexible(version);
@@ -339,7 +340,7 @@ pub(crate) fn check(kind: &Supported, version: i16, request: &[u8]) -> Result<us
 
 struct Walk<'a> {
     rest: &'a [u8],
-    elements: usize,
+    elements_left: usize,
     version: i16,
     flexible: bool,
 }
@@ -397,8 +398,8 @@ impl Walk<'_> {
         if count > self.rest.len() {
             return Err(ShapeError::Short);
         }
-        self.elements = self.elements.saturating_add(count);
-        if self.elements > KAFKA_REQUEST_ELEMENTS_MAX { Err(ShapeError::Elements) } else { Ok(()) }
+        self.elements_left = self.elements_left.checked_sub(count).ok_or(ShapeError::Elements)?;
+        Ok(())
     }
 
     /// A length or count: big-endian in `bytes` bytes with -1 for null, or compact with 0 for null; null is 0 long.

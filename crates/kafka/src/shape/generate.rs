@@ -33,6 +33,13 @@ pub(crate) fn request(kind: &Supported, version: i16, random: &mut SplitMix64) -
     writer.out
 }
 
+#[cfg(test)]
+pub(super) fn body(fields: &[Field], flexible: bool, random: &mut SplitMix64) -> Vec<u8> {
+    let mut writer = Writer { out: Vec::new(), random, version: 0, flexible };
+    writer.fields(fields);
+    writer.out
+}
+
 struct Writer<'a> {
     out: Vec<u8>,
     random: &'a mut SplitMix64,

@@ -128,6 +128,7 @@ impl Connection {
         let mut answer = self.exchange(frame).await?;
         if ResponseHeader::decode(&mut answer, R::Response::header_version(version)).map_err(malformed)?.correlation_id
             != self.correlation_id
+            || !crate::shape::responses::is_sound(R::KEY, version, &answer)
         {
             return Err(ConnectionError::Malformed);
         }
