@@ -262,6 +262,7 @@ soak-sim: simulator
 		$(call simulate,20,--seconds 60 --clients 0 --background --sleep); \
 		$(call simulate,20,--seconds 30 --clients 1 --background --volumes); \
 		$(call simulate,20,--seconds 30 --clients 1 --background --links); \
+		$(call simulate,20,--nodes 5 --seconds 30 --clients 1 --background --balance --tiers); \
 		$(call simulate,20,--seconds 30 --background --transactions); \
 		$(call simulate,50,--seconds 30 --background --queries --compaction --transactions); \
 	done; nodes=12; $(call simulate,20,--seconds 30 --clients 4); exit $$failed
@@ -315,6 +316,13 @@ bench-links: setup
 	@scripts/setup --tests
 	$(BUILD_DIST)
 	MUSTER_BIN=$(DIST) $(CARGO) run -p testkit --example links
+
+## make bench-records   the share of a new node, and tiers in SeaweedFS; MB=3000 makes the tiered topic smaller
+.PHONY: bench-records
+bench-records: setup
+	@scripts/setup --tests --s3
+	$(BUILD_DIST)
+	MUSTER_BIN=$(DIST) $(CARGO) run -p testkit --example records -- $(MB)
 
 ## make bench-volumes   replicated volumes beside Ceph, qemu-nbd and a partition; or parts: PARTS="rates faults"
 .PHONY: bench-volumes

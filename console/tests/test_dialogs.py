@@ -180,3 +180,16 @@ def test_a_link_is_created_and_promoted(own_cluster, visit, tmp_path_factory):
         console.check("links")
         console.act("Promote")
         expect(links).to_contain_text(["Promoted"])
+
+
+@pytest.mark.long
+def test_a_store_is_set_and_the_balance_is_shown(own_cluster, visit, tmp_path):
+    console = visit(own_cluster.nodes[0].url)
+    topics = rows(console.open("tiers"), "Tiered topics")
+    console.act("Set store", store=str(tmp_path / "store"))
+    wait_until("the store is set", lambda: own_cluster.call("tier.status")["settings"])
+    own_cluster.call("topic.create", name="clicks", config={"remote.storage.enable": "true"})
+    expect(topics).to_contain_text(["clicks"])
+    console.check("tiers")
+    expect(rows(console.open("balance"), "Nodes")).to_have_count(len(own_cluster.nodes))
+    console.check("balance")

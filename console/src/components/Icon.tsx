@@ -21,6 +21,8 @@ const PATHS = {
   images: `${CIRCLE}M12 10a2 2 0 1 0 0 4 2 2 0 0 0 0-4`,
   backups: "M3 4h18v5H3zM5 9v11h14V9M10 13h4",
   secrets: "M5 11h14v10H5zM8 11V7a4 4 0 0 1 8 0v4",
+  balance: "M12 4v16M7 20h10M5 7h14M5 7l-3 7h6zM19 7l-3 7h6z",
+  tiers: "M8 4h8v4H8zM5 10h14v4H5zM2 16h20v4H2z",
   links: "M9 7H7a5 5 0 0 0 0 10h2M15 7h2a5 5 0 0 1 0 10h-2M8 12h8",
   webhooks: "M21 3 3 10l7 4 4 7zM21 3 10 14",
   search: "M11 4a7 7 0 1 0 0 14 7 7 0 0 0 0-14M16 16l5 5",

@@ -5,6 +5,7 @@ import { App } from "./apps/App";
 import { Apps } from "./apps/Apps";
 import { Audit } from "./audit/Audit";
 import { Backups } from "./backups/Backups";
+import { Balance } from "./balance/Balance";
 import { Cluster } from "./erlang/Cluster";
 import { Clusters } from "./erlang/Clusters";
 import { Group } from "./groups/Group";
@@ -19,6 +20,7 @@ import { Secrets } from "./secrets/Secrets";
 import { Sql } from "./sql/Sql";
 import { Tasks } from "./tasks/Tasks";
 import { Templates } from "./templates/Templates";
+import { Tiers } from "./tiers/Tiers";
 import { Topic } from "./topics/Topic";
 import { Topics } from "./topics/Topics";
 import { User } from "./users/User";
@@ -104,6 +106,7 @@ export const views: View[] = [
     list: Clusters,
     detail: Cluster,
   },
+  { path: "balance", title: "Balance", icon: "balance", section: "Cluster", needs: "cluster.balance", list: Balance },
   { path: "tasks", title: "Tasks", icon: "tasks", section: "Cluster", needs: "process.top", list: Tasks },
   {
     path: "users",
@@ -116,6 +119,7 @@ export const views: View[] = [
   },
   { path: "backups", title: "Backups", icon: "backups", section: "Manage", needs: "backup.status", list: Backups },
   { path: "secrets", title: "Secrets", icon: "secrets", section: "Manage", needs: "secret.list", list: Secrets },
+  { path: "tiers", title: "Tiered storage", icon: "tiers", section: "Manage", needs: "tier.status", list: Tiers },
   { path: "links", title: "Links", icon: "links", section: "Manage", needs: "link.list", list: Links },
   { path: "webhooks", title: "Webhooks", icon: "webhooks", section: "Manage", needs: "webhook.list", list: Webhooks },
   { path: "audit", title: "Audit", icon: "audit", section: "Manage", needs: "audit.list", list: Audit },

@@ -37,6 +37,9 @@ pub(crate) const CHECKS: &[fn(&Facts<'_>) -> Vec<Alert>] = &[
     workloads::failing_webhooks,
     blocked_links,
     outrun_links,
+    crate::storage::stalled_moves,
+    crate::storage::failing_store,
+    crate::storage::lost_objects,
 ];
 
 /// There is at most one alert of a `kind` about a `subject`.

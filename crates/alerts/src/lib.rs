@@ -11,6 +11,7 @@ mod facts;
 mod jobs;
 mod kinds;
 pub mod limits;
+mod storage;
 #[cfg(test)]
 mod tests;
 mod volumes;

@@ -17,6 +17,7 @@ mod retention;
 mod store;
 #[cfg(test)]
 mod tests;
+mod tier;
 mod writer;
 
 pub use check::Damage;
@@ -26,4 +27,5 @@ pub use file::{Backup, Listed, Summary};
 pub use repository::Repository;
 pub use retention::Retention;
 pub use store::{Backend, Entry, Location, S3Options, Store};
+pub use tier::{TIERS_FOLDER, TierFiles};
 pub use writer::Writer;

@@ -73,16 +73,18 @@ pub struct Entry {
 pub trait Backend: Send + Sync {
     /// `None` if there is no such file.
     fn get<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Bytes>>>;
-    /// The first bytes of a file that has at least so many.
-    fn head<'a>(&'a self, path: &'a str, bytes: u64) -> BoxFuture<'a, Result<Option<Bytes>>>;
+    /// A part of a file. It is shorter, or an error, if the file ends before.
+    fn get_range<'a>(&'a self, path: &'a str, range: std::ops::Range<u64>) -> BoxFuture<'a, Result<Option<Bytes>>>;
     /// Writes a file whole or not at all. It is durable on return.
     fn put<'a>(&'a self, path: &'a str, bytes: Vec<u8>) -> BoxFuture<'a, Result<()>>;
     fn delete<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<()>>;
     fn list<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Vec<Entry>>>;
     /// Keeps other users of the host out of a new store, whatever the mode of its directory.
-    fn make_private(&self) -> BoxFuture<'_, Result<()>>;
+    fn make_private(&self, folders: &'static [&'static str]) -> BoxFuture<'_, Result<()>>;
     /// Removes half-written files that were last changed before this time of the store's clock.
     fn remove_unfinished(&self, before_ms: i64) -> BoxFuture<'_, ()>;
+    /// Removes a folder's half-written files that no request can still be writing, and the folder if `is_unused`.
+    fn tidy<'a>(&'a self, folder: &'a str, is_unused: bool) -> BoxFuture<'a, ()>;
     fn sleep(&self, duration: Duration) -> BoxFuture<'_, ()>;
 }
 
@@ -123,7 +125,7 @@ impl Store {
         if bytes == 0 {
             return Ok(Some(Bytes::new()));
         }
-        self.backend.head(path, bytes).await
+        self.backend.get_range(path, 0..bytes).await
     }
 
     pub(crate) async fn put(&self, path: &str, bytes: Vec<u8>) -> Result<()> {
@@ -144,7 +146,7 @@ impl Store {
     }
 
     pub(crate) async fn make_private(&self) -> Result<()> {
-        self.backend.make_private().await
+        self.backend.make_private(&[BACKUPS, CHUNKS, LOCKS]).await
     }
 
     pub(crate) async fn remove_unfinished(&self, before_ms: i64) {

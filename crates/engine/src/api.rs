@@ -14,7 +14,7 @@ use minicbor::{Decode, Encode};
 use multiraft::Role;
 use wire::{Channel, Entry, JoinAccepted, Member, PeerMessage};
 
-pub use self::status::{GroupView, NodeStatus};
+pub use self::status::{GroupView, NodeStatus, TierView};
 use crate::{EngineId, Engines, Mail, Work, Worked};
 
 /// What a node is told once, at start.
@@ -304,6 +304,14 @@ pub enum Request {
         #[n(1)]
         request: stream::mirror::MirrorRequest,
     },
+    /// Reads or extends the list of a partition's objects; target `Leader(group)` or `Here`. From cluster version 5 on.
+    #[n(26)]
+    Tier {
+        #[n(0)]
+        group: GroupId,
+        #[n(1)]
+        request: stream::tier::TierRequest,
+    },
     /// The producers that this node's replica of a partition remembers; target `Here`.
     #[n(17)]
     Producers {
@@ -484,6 +492,8 @@ pub enum Reply {
     Volume(#[n(0)] volume::Reply),
     #[n(25)]
     Mirror(#[n(0)] stream::mirror::MirrorStatus),
+    #[n(26)]
+    Tier(#[n(0)] Box<stream::tier::TierStatus>),
 }
 
 /// One task of a node's supervision tree.

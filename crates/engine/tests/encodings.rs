@@ -54,6 +54,7 @@ fn requests() {
             request: volume::Request::Query { seen: 4, query: volume::Query::Scan { since: 2, extent: 3 } },
         },
         Request::Mirror { group, request: stream::mirror::MirrorRequest::Append(batches.clone()) },
+        Request::Tier { group, request: stream::tier::TierRequest::Status },
         Request::ReplicaSizes,
         Request::Quorum,
         Request::RenewVms(starts()),
@@ -74,7 +75,7 @@ fn requests() {
         Request::ProduceInTransaction { .. } | Request::EndTransaction { .. } | Request::Producers { .. } => V3,
         Request::ReplicaSizes | Request::Quorum | Request::RenewVms(_) => V3,
         Request::KeepLease { .. } | Request::ConsensusStats { .. } => V2,
-        Request::Volume { .. } | Request::Mirror { .. } => base::ClusterVersion::V5,
+        Request::Volume { .. } | Request::Mirror { .. } | Request::Tier { .. } => base::ClusterVersion::V5,
         Request::Fenced { .. } => base::ClusterVersion::V4,
         _ => V1,
     };
@@ -89,6 +90,7 @@ fn requests() {
 
 fn status() -> NodeStatus {
     let group = GroupView {
+        tier: None,
         log_start_offset: None,
         group: GroupId(0),
         replica: ReplicaId(1),
@@ -160,6 +162,7 @@ fn replies() {
         Reply::VmsRenewed(starts()),
         Reply::Volume(volume::Reply { index: 4, body: volume::Body::Size(256) }),
         Reply::Mirror(stream::mirror::MirrorStatus { start: 1, end: 2, mark: None }),
+        Reply::Tier(Box::default()),
         Reply::Producers(vec![stream::ActiveProducer {
             id: 5_000,
             epoch: 1,
@@ -172,7 +175,7 @@ fn replies() {
     let since = |reply: &Reply| match reply {
         Reply::RecordsDeleted { .. } | Reply::Groups(_) | Reply::Transactions(_) | Reply::Producers(_) => V3,
         Reply::ReplicaSizes(_) | Reply::Quorum(_) | Reply::VmsRenewed(_) => V3,
-        Reply::Mirror(_) | Reply::Volume(_) => base::ClusterVersion::V5,
+        Reply::Mirror(_) | Reply::Tier(_) | Reply::Volume(_) => base::ClusterVersion::V5,
         Reply::LeaseKept { .. } | Reply::ConsensusStats(_) => V2,
         _ => V1,
     };
@@ -247,6 +250,35 @@ fn mirrors() {
             MirrorRequest::StartAt(5),
             MirrorRequest::Set(following),
         ],
+    );
+    fixtures.finish();
+}
+
+#[test]
+fn tiers() {
+    use stream::tier::{Block, ObjectName, Piece, Tier, TierCommand, TierRequest};
+    let mut fixtures = Fixtures::of(env!("CARGO_MANIFEST_DIR"), "tiers");
+    let since = base::ClusterVersion::V5;
+    let object = ObjectName { base: 1, next: 2, revision: 3, term: 4, recovery: 5, attempt: 6 };
+    let piece = Piece {
+        object,
+        position: 7,
+        length: 8,
+        hash: 9,
+        level: 1,
+        base: 1,
+        next: 2,
+        bytes: 10,
+        max_timestamp: 11,
+        date: 12,
+        last_epoch: 13,
+    };
+    fixtures.value(since, "Tier", &Tier { revision: 4, since: Some(2), start: 1, pieces: vec![piece] });
+    fixtures.value(since, "Block", &Block { batches: vec!["batch".into()], aborted: Vec::new() });
+    fixtures.value(since, "Request", &TierRequest::Add(Box::new(piece)));
+    fixtures.each(
+        |_| since,
+        &[TierCommand::Begin(2), TierCommand::Add(piece), TierCommand::Offload(2, 3), TierCommand::End],
     );
     fixtures.finish();
 }

@@ -6,7 +6,10 @@ use std::task::{Context, Poll};
 
 use base::{ErrorCode, GroupId, Millis, NodeId, SessionId};
 use engine::{Reply, Request, RequestError, Target};
+use futures::future::BoxFuture;
 use metadata::Metadata;
+use stream::Seek;
+use stream::tier::{Block, Tier};
 use tokio::sync::futures::Notified;
 use tokio::sync::{oneshot, watch};
 
@@ -49,6 +52,21 @@ pub trait Broker: Send + Sync + 'static {
 
     /// The partition's reader, if this node has a replica.
     fn reader(&self, group: GroupId) -> Option<Arc<PartitionReader>>;
+
+    /// Reads the sought batch from the store, and further ones up to `bytes_max`. A read that is dropped continues into a cache.
+    fn read_tier(
+        &self,
+        _group: GroupId,
+        _tier: Arc<Tier>,
+        _seek: Seek,
+        _bytes_max: usize,
+    ) -> BoxFuture<'_, Result<Block, RequestError>> {
+        Box::pin(std::future::ready(Err(RequestError {
+            code: ErrorCode::Unreachable,
+            message: "this broker has no store".into(),
+            leader: None,
+        })))
+    }
 
     /// TLS, passwords, tokens and the audit trail.
     fn security(&self) -> Arc<dyn Security>;

@@ -40,6 +40,7 @@ mod quotas;
 mod shape;
 mod slow_checks;
 pub mod source;
+mod tier_reads;
 mod topics;
 mod versions;
 
@@ -52,4 +53,5 @@ pub use metrics::register_metrics;
 pub use offset_lookup::{FoundOffset, OffsetLookupError, find_offset};
 pub use overcommit::{OvercommitError, check_overcommit};
 pub use partition_reader::PartitionReader;
+pub use tier_reads::read_tier;
 pub use versions::{ServedRequest, served_requests};

@@ -10,8 +10,8 @@ use stream::{BatchHeader, ListOffset, ListQuery, Reader, Seek};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::Broker;
 use crate::limits::TIME_LOOKUPS_MAX;
+use crate::{Broker, PartitionReader, read_tier};
 
 /// Batches that are looked into are in memory, and unpacked: of the whole process, no more than these at a time.
 static TURNS: Semaphore = Semaphore::const_new(TIME_LOOKUPS_MAX);
@@ -50,8 +50,39 @@ pub async fn find_offset(
     query: ListQuery,
     client_epoch: Option<i32>,
 ) -> Result<FoundOffset, OffsetLookupError> {
-    use OffsetLookupError::{Failed, FencedEpoch, NotLeader, UnknownEpoch};
-    let reader = broker.reader(group).ok_or(NotLeader)?;
+    let reader = broker.reader(group).ok_or(OffsetLookupError::NotLeader)?;
+    // The disk comes first, so that records which leave it meanwhile are found in the store.
+    let local = find_local(broker, group, &reader, query, client_epoch).await?;
+    let (offloaded, start) = {
+        let reader = reader.read();
+        (reader.offloaded_max_timestamp(), reader.log_start_offset())
+    };
+    let time = match (query, offloaded) {
+        (ListQuery::Timestamp(time), Some(greatest)) if greatest >= time => time,
+        (ListQuery::MaxTimestamp, Some(greatest)) if greatest >= local.timestamp => greatest,
+        _ => return Ok(local),
+    };
+    let block = read_tier(broker, group, &reader, Seek::Timestamp(time, start), 0)
+        .await
+        .map_err(|error| OffsetLookupError::Failed(error.code))?;
+    let Some(batch) = block.batches.into_iter().next() else { return Ok(local) };
+    let _turn = take_turn().await?;
+    look_into(query, batch, -1, start).await
+}
+
+async fn take_turn() -> Result<tokio::sync::SemaphorePermit<'static>, OffsetLookupError> {
+    let wait = Duration::from_millis(REQUEST_DEADLINE_DEFAULT.0);
+    timeout(wait, TURNS.acquire()).await.ok().and_then(Result::ok).ok_or(OffsetLookupError::Failed(ErrorCode::Busy))
+}
+
+async fn find_local(
+    broker: &dyn Broker,
+    group: GroupId,
+    reader: &PartitionReader,
+    query: ListQuery,
+    client_epoch: Option<i32>,
+) -> Result<FoundOffset, OffsetLookupError> {
+    use OffsetLookupError::{FencedEpoch, NotLeader, UnknownEpoch};
     for archive in [true, false] {
         let (decision, start) = {
             let reader = reader.read();
@@ -67,9 +98,7 @@ pub async fn find_offset(
             ListOffset::FencedEpoch => return Err(FencedEpoch),
             ListOffset::UnknownEpoch => return Err(UnknownEpoch),
         };
-        let wait = Duration::from_millis(REQUEST_DEADLINE_DEFAULT.0);
-        let turn = timeout(wait, TURNS.acquire()).await.ok().and_then(Result::ok);
-        let _turn = turn.ok_or(Failed(ErrorCode::Busy))?;
+        let _turn = take_turn().await?;
         let batch = match data {
             Some(batch) => batch,
             None => match read_batch(broker, group, index, seek).await? {
@@ -77,16 +106,26 @@ pub async fn find_offset(
                 None => continue,
             },
         };
-        // Of archived batches only they themselves know it.
-        let own_epoch = BatchHeader::read(&batch).map_or(-1, |header| header.leader_epoch);
-        let leader_epoch = if leader_epoch < 0 { own_epoch } else { leader_epoch };
-        let looked = tokio::task::spawn_blocking(move || Reader::look_into(query, &batch)).await;
-        let looked = looked.map_err(|_| Failed(ErrorCode::Internal))?;
-        let (offset, timestamp) = looked.map_err(|_| Failed(ErrorCode::Corrupt))?;
-        // The first records of the batch may be deleted.
-        return Ok(FoundOffset { offset: offset.max(start), timestamp, leader_epoch });
+        return look_into(query, batch, leader_epoch, start).await;
     }
     Ok(FoundOffset::NONE)
+}
+
+async fn look_into(
+    query: ListQuery,
+    batch: Bytes,
+    leader_epoch: i32,
+    start: i64,
+) -> Result<FoundOffset, OffsetLookupError> {
+    use OffsetLookupError::Failed;
+    // Of archived batches only they themselves know it.
+    let own_epoch = BatchHeader::read(&batch).map_or(-1, |header| header.leader_epoch);
+    let leader_epoch = if leader_epoch < 0 { own_epoch } else { leader_epoch };
+    let looked = tokio::task::spawn_blocking(move || Reader::look_into(query, &batch)).await;
+    let looked = looked.map_err(|_| Failed(ErrorCode::Internal))?;
+    let (offset, timestamp) = looked.map_err(|_| Failed(ErrorCode::Corrupt))?;
+    // The first records of the batch may be deleted.
+    Ok(FoundOffset { offset: offset.max(start), timestamp, leader_epoch })
 }
 
 /// `None`: what is sought by time is not in the archive.

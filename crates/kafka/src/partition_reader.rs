@@ -12,6 +12,7 @@ pub struct PartitionReader {
     reader: RwLock<Reader>,
     changed: watch::Sender<()>,
     committed_bytes: AtomicU64,
+    fetched_bytes: AtomicU64,
 }
 
 impl PartitionReader {
@@ -45,6 +46,16 @@ impl PartitionReader {
     #[must_use]
     pub fn committed_bytes(&self) -> u64 {
         self.committed_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The size of all batches that consumers have fetched.
+    #[must_use]
+    pub fn fetched_bytes(&self) -> u64 {
+        self.fetched_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn count_fetched(&self, bytes: usize) {
+        self.fetched_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
     /// The reader as of now. Decisions only: the guard must not live across an await.

@@ -102,6 +102,7 @@ impl Metadata {
             Command::RevokeToken { token_id } => self.revoke_token(*token_id),
             Command::CreateTopic { name, topic_id, partitions, replication_factor, config } => {
                 self.check_new_name(name)?;
+                self.check_tiering(config)?;
                 self.create_topic(context, name, *topic_id, *partitions, *replication_factor, config)
             }
             Command::ConfigureTopic { name, changes, replace } => {
@@ -178,6 +179,8 @@ impl Metadata {
                 Ok(CommandResult::Done)
             }
             Command::ChangeSecrets { change } => self.change_secrets(context, change),
+            Command::Balance { group, wanted } => self.balance(context, *group, wanted.as_ref()),
+            Command::ChangeTiers { change } => self.change_tiers(context, change),
             Command::ChangeLink { name, change } => self.change_link(context, name, change),
             Command::ChangeWebhook { name, change } => self.change_webhook(context, name, change),
             Command::ChangeBackups { change } => self.change_backups(context, change),

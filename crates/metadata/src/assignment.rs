@@ -22,6 +22,9 @@ pub struct Assignment {
     /// The planner had placed them there, and takes over again once a cancelled reassignment is undone.
     #[n(2)]
     pub was_automatic: bool,
+    /// It is a move of the balancer, which began at that time.
+    #[n(3)]
+    pub balancing: Option<Box<(crate::moves::Move, base::Wall)>>,
 }
 
 /// What an operator wants of a partition's replicas.
@@ -77,7 +80,7 @@ impl PartitionRecord {
         let reorders = self.replicas.len() == nodes.len()
             && self.replicas.iter().all(|it| it.voter && !it.retired && nodes.contains(&it.node));
         let was_automatic = !reorders && self.assignment.as_ref().is_none_or(|it| it.was_automatic);
-        Assignment { nodes, previous: (!reorders).then_some(previous), was_automatic }
+        Assignment { nodes, previous: (!reorders).then_some(previous), was_automatic, balancing: None }
     }
 }
 
@@ -179,8 +182,17 @@ impl Metadata {
                 self.check_assignment(Some(&partition), nodes).map_err(invalid)?;
                 Some(partition.assigned_to(nodes.clone()))
             }
-            (Reassignment::Cancel, Some(Assignment { previous: Some(nodes), was_automatic, .. })) => {
-                Some(Assignment { nodes: nodes.clone(), previous: None, was_automatic: *was_automatic })
+            (Reassignment::Cancel, Some(Assignment { previous: Some(nodes), was_automatic, .. })) => Some(Assignment {
+                nodes: nodes.clone(),
+                previous: None,
+                was_automatic: *was_automatic,
+                balancing: None,
+            }),
+            (Reassignment::Cancel, Some(Assignment { balancing: Some(_), .. })) => {
+                return refuse(
+                    ErrorCode::FailedPrecondition,
+                    "it is the balancer that moves the partition: assign its nodes, or set balance.enable=false",
+                );
             }
             (Reassignment::Cancel, _) => {
                 return refuse(ErrorCode::FailedPrecondition, "no reassignment of the partition is in progress");
@@ -200,7 +212,16 @@ impl Metadata {
     /// What a node can hold has changed, so reassignments may have nothing left to wait for.
     pub(crate) fn settle_assignments(&mut self) {
         let assigned = self.partitions.values().filter(|it| it.assignment.is_some()).map(|it| it.group);
-        assigned.collect::<Vec<_>>().into_iter().for_each(|group| self.settle_assignment(group));
+        for group in assigned.collect::<Vec<_>>() {
+            let partition = &self.partitions[&group];
+            if partition
+                .balancing()
+                .is_some_and(|(it, _)| !it.from.iter().chain(&it.to).all(|node| self.takes_replicas(*node)))
+            {
+                self.partitions[&group].stop_balancing();
+            }
+            self.settle_assignment(group);
+        }
     }
 
     /// Ends a reassignment, or its cancellation, if the replicas are where they belong.
@@ -214,8 +235,12 @@ impl Metadata {
         }
         let (topic, nodes) = (partition.topic.clone(), assignment.nodes.clone());
         let factor = nodes.len();
-        let assignment =
-            assignment.previous.as_ref().map(|_| Assignment { nodes, previous: None, was_automatic: false });
+        let assignment = assignment.previous.as_ref().map(|_| Assignment {
+            nodes,
+            previous: None,
+            was_automatic: false,
+            balancing: None,
+        });
         self.partitions.insert(group, PartitionRecord { assignment, ..partition.clone() });
         self.adopt_factor(&topic, factor);
     }
@@ -243,6 +268,7 @@ impl Metadata {
     ) -> Applied {
         let factor = assignments.first().map_or(0, Vec::len);
         self.check_new_name(name)?;
+        self.check_tiering(config)?;
         self.check_assignments(assignments, factor).map_err(invalid)?;
         let partitions = u32::try_from(assignments.len()).unwrap_or(u32::MAX);
         let result = self.create_topic(context, name, topic_id, partitions, u16::try_from(factor).ok(), config)?;
@@ -279,7 +305,8 @@ impl Metadata {
             if let Some(partition) = self.partitions.get_mut(group) {
                 partition.born = replicas.iter().map(|it| it.replica).collect();
                 partition.replicas = replicas;
-                partition.assignment = Some(Assignment { nodes: nodes.clone(), previous: None, was_automatic: false });
+                partition.assignment =
+                    Some(Assignment { nodes: nodes.clone(), previous: None, was_automatic: false, balancing: None });
             }
         }
     }

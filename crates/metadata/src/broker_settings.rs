@@ -21,6 +21,9 @@ impl Metadata {
     /// If a node's replica of the partition is throttled: the bytes per second that it shares with the node's other ones.
     #[must_use]
     pub fn throttled_rate(&self, side: ThrottleSide, partition: &PartitionRecord, node: NodeId) -> Option<u64> {
+        if let Some(rate) = self.balancing_rate(partition) {
+            return Some(rate);
+        }
         let rate = [Some(node), None].into_iter().find_map(|of| self.broker_setting(of, side.rate_key()))?;
         side.lists(&self.topics.get(&partition.topic)?.config, partition.partition, node).then_some(rate)
     }

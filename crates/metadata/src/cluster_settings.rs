@@ -22,6 +22,17 @@ fn needs_more_nodes(key: &str, value: &str, nodes: u64) -> bool {
 }
 
 impl Metadata {
+    /// All settings, with the defaults that they have in this cluster.
+    pub fn known_settings(&self) -> impl Iterator<Item = ClusterSetting> {
+        all().map(|it| {
+            if it.key == BALANCE_ENABLE {
+                ClusterSetting { default: self.balances_by_default().to_string(), ..it }
+            } else {
+                it
+            }
+        })
+    }
+
     /// The value of a numeric setting that is in force.
     #[must_use]
     pub fn cluster_number(&self, setting: &NumberSetting) -> u64 {
@@ -106,6 +117,9 @@ impl Metadata {
         };
         let nodes = self.staying().count() as u64;
         for (key, value) in changes {
+            if topic::key_of_default(key) == Some(topic::CLEANUP_POLICY) {
+                self.check_default_policy(value.as_ref())?;
+            }
             if value.as_ref().is_some_and(|value| needs_more_nodes(key, value, nodes)) {
                 return Err(invalid(format!("{key} must be at most {nodes}, the number of nodes")));
             }

@@ -586,6 +586,20 @@ pub enum Command {
         #[n(1)]
         change: crate::links::LinkChange,
     },
+    /// Begins a move of the balancer, or ends the one in progress.
+    #[n(161)]
+    Balance {
+        #[n(0)]
+        group: GroupId,
+        #[n(1)]
+        wanted: Option<crate::moves::Move>,
+    },
+    /// Changes the store of tiered topics, or records that objects are deleted.
+    #[n(162)]
+    ChangeTiers {
+        #[n(0)]
+        change: crate::tiers::TierChange,
+    },
     /// Creates or deletes a webhook, or records its progress.
     #[n(131)]
     ChangeWebhook {

@@ -161,6 +161,7 @@ impl Metadata {
         }
         let (topic, number) = (partition.topic.clone(), partition.partition);
         self.replica_mut(group, replica)?.retired = true;
+        self.partitions[&group].stop_balancing();
         let node = self.nodes.get(&damaged.node).map(|node| node.member.name.clone());
         let event = json!({
             "event": "replica.damaged", "topic": topic, "partition": number, "node": damaged.node.0, "node_name": node,

@@ -13,6 +13,7 @@ use compute::{VOLUMES_MAX, VmReportEvent, VolumeChange};
 
 use self::FullDisk::{Accept, Refuse};
 use self::SideEffect::{CreatesPartitions, Erases, GrantsAccess, KeysOnly};
+use crate::cluster_settings::{BALANCE_ENABLE, BALANCE_RATE, VOLUME_REPLICAS};
 use crate::links::{LinkChange, LinkStep};
 use crate::schemas::Change as SchemaChange;
 use crate::{
@@ -115,19 +116,25 @@ impl Command {
     #[must_use]
     pub fn since(&self) -> ClusterVersion {
         let since = self.properties().since;
-        if self.has_query_setting() { since.max(V4) } else { since }
+        let since =
+            if self.has_topic_setting(|key, _| stream::topic::is_for_queries(key)) { since.max(V4) } else { since };
+        if self.has_topic_setting(|key, value| value.is_some_and(|value| stream::topic::needs_tiers(key, value))) {
+            since.max(ClusterVersion::V5)
+        } else {
+            since
+        }
     }
 
-    fn has_query_setting(&self) -> bool {
+    fn has_topic_setting(&self, is_sought: fn(&str, Option<&str>) -> bool) -> bool {
         match self {
             Command::CreateTopic { config, .. }
             | Command::CreateAssignedTopic { config, .. }
             | Command::ChangeBackups { change: BackupChange::Stage(_, RestorePart::Topic { config, .. }) } => {
-                config.iter().any(|(key, _)| stream::topic::is_for_queries(key))
+                config.iter().any(|(key, value)| is_sought(key, Some(value)))
             }
-            Command::Once { command, .. } => command.has_query_setting(),
+            Command::Once { command, .. } => command.has_topic_setting(is_sought),
             Command::ConfigureTopic { changes, .. } => {
-                changes.iter().any(|(key, _)| stream::topic::is_for_queries(key))
+                changes.iter().any(|(key, value)| is_sought(key, value.as_deref()))
             }
             _ => false,
         }
@@ -202,7 +209,9 @@ impl Command {
             Command::SetClusterVersion { .. } => row(V1, BOUNDED, Refuse, &[]),
             Command::HoldVersion { .. } => row(V2, BOUNDED, Refuse, &[]),
             Command::ConfigureCluster { changes }
-                if changes.iter().any(|(key, _)| key == crate::cluster_settings::VOLUME_REPLICAS.key) =>
+                if changes.iter().any(|(key, _)| {
+                    [VOLUME_REPLICAS.key, BALANCE_ENABLE, BALANCE_RATE.key].contains(&key.as_str())
+                }) =>
             {
                 row(ClusterVersion::V5, BOUNDED, Accept, &[])
             }
@@ -392,6 +401,7 @@ impl Command {
             },
 
             Command::ChangeLink { change, .. } => link_properties(change),
+            Command::Balance { .. } | Command::ChangeTiers { .. } => row(ClusterVersion::V5, BOUNDED, Accept, &[]),
 
             // Schemas, alerts, webhooks and Erlang clusters.
             Command::ChangeSchemas { change, .. } => match change {

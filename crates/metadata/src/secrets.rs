@@ -66,6 +66,14 @@ pub fn no_secret(name: &str) -> String {
 impl Metadata {
     pub(crate) fn change_secrets(&mut self, context: Context, change: &SecretChange) -> Applied {
         match change {
+            SecretChange::Put(name, _)
+                if self.tiers.store.as_ref().is_some_and(|it| it.passphrase_secret.as_ref() == Some(name)) =>
+            {
+                return refuse(
+                    ErrorCode::FailedPrecondition,
+                    format!("the secret {name} cannot be replaced: only its value decrypts the tiered records"),
+                );
+            }
             SecretChange::Put(name, value) => {
                 let version = self.secrets.get(name).map_or(1, |known| known.version + 1);
                 if version == 1 && self.secrets.len() >= SECRETS_MAX {
@@ -117,6 +125,13 @@ impl Metadata {
             .chain(vms.map(|vm| ("vm", vm.name.as_str())))
             .chain(hooks.map(|(name, _)| ("webhook", name.as_str())))
             .chain(links.map(|(name, _)| ("link", name.as_str())))
+            .chain(
+                self.tiers
+                    .store
+                    .iter()
+                    .filter(move |it| it.secrets().any(|used| used == name))
+                    .map(|it| ("tier", it.location.as_str())),
+            )
     }
 
     /// The nodes that are to have every key.

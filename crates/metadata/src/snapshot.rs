@@ -133,6 +133,10 @@ struct Snapshot {
     webhooks: Option<BTreeMap<String, crate::WebhookRecord>>,
     #[n(72)]
     links: Option<BTreeMap<String, crate::links::LinkRecord>>,
+    #[n(73)]
+    tiers: Option<crate::tiers::Tiers>,
+    #[n(74)]
+    predates_balancing: Option<bool>,
     #[n(40)]
     images: Option<BTreeMap<String, crate::ImageRecord>>,
     #[n(41)]
@@ -190,6 +194,8 @@ impl Metadata {
             secrets,
             webhooks,
             links,
+            tiers,
+            predates_balancing,
             apps,
             jobs,
             acme,
@@ -241,6 +247,8 @@ impl Metadata {
             secrets: optional_table(secrets),
             webhooks: optional_table(webhooks),
             links: optional_table(links),
+            tiers: Some(crate::tiers::Tiers::clone(tiers)).filter(|it| *it != Default::default()),
+            predates_balancing: predates_balancing.then_some(true),
             vms: table(vms),
             acme: Some(crate::acme::Acme::clone(acme)).filter(|it| *it != Default::default()),
             apps: optional_table(apps),
@@ -333,6 +341,8 @@ impl From<Snapshot> for Metadata {
             secrets,
             webhooks,
             links,
+            tiers,
+            predates_balancing,
             images,
             image_copies,
             attachments,
@@ -372,6 +382,8 @@ impl From<Snapshot> for Metadata {
             secrets: secrets.into_iter().flatten().collect(),
             webhooks: webhooks.into_iter().flatten().collect(),
             links: links.into_iter().flatten().collect(),
+            tiers: tiers.unwrap_or_default().into(),
+            predates_balancing: predates_balancing.unwrap_or(false),
             vms: vms.into_iter().collect(),
             acme: acme.unwrap_or_default().into(),
             apps: apps.into_iter().flatten().collect(),

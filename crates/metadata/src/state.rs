@@ -50,6 +50,9 @@ pub struct Metadata {
     pub secrets: OrdMap<String, crate::SecretRecord>,
     pub webhooks: OrdMap<String, crate::WebhookRecord>,
     pub links: OrdMap<String, crate::links::LinkRecord>,
+    pub tiers: std::sync::Arc<crate::tiers::Tiers>,
+    /// The cluster began below version 5, so it balances only if an operator says so.
+    pub predates_balancing: bool,
     pub access: crate::Access,
     pub tokens: OrdMap<u64, TokenRecord>,
     pub acls: auth::acl::Acls,

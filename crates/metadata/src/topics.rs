@@ -289,7 +289,9 @@ impl Metadata {
         if let (Some(OwnTopic::Audit), Some((key, _))) = (own, changes.iter().find(shortens)) {
             return refuse(ErrorCode::InvalidArgument, format!("{key} of {name} must be at least {}", defaults[key]));
         }
+        self.check_tiering_changes(name, changes, replace)?;
         let topic = self.topics.get_mut(name).ok_or_else(|| not_found(format!("there is no topic {name}")))?;
+        let was_tiered = topic.is_tiered();
         let before: BTreeMap<_, _> = std::mem::take(&mut topic.config).into_iter().collect();
         let mut after = if replace { defaults.clone() } else { before.clone() };
         for (key, value) in changes {
@@ -299,6 +301,9 @@ impl Metadata {
             };
         }
         topic.config = after.clone().into_iter().collect();
+        if topic.is_tiered() != was_tiered {
+            self.on_tiering_switched(context, name, !was_tiered);
+        }
         let keys = before.keys().chain(after.keys());
         let changed: BTreeMap<_, _> =
             keys.filter(|key| before.get(*key) != after.get(*key)).map(|key| (key, after.get(key))).collect();
@@ -331,6 +336,7 @@ impl Metadata {
             self.partitions.remove(group);
         }
         self.unlink_topic(name);
+        self.delete_objects_of(&topic);
         self.publish(context, name, json!({ "event": "topic.deleted", "topic": name }));
         Ok(CommandResult::Done)
     }

@@ -101,6 +101,7 @@ impl Metadata {
         if (from..=version).contains(&ClusterVersion::V3) && from < ClusterVersion::V3 {
             self.bound_topics();
         }
+        self.predates_balancing |= from < ClusterVersion::V5 && version >= ClusterVersion::V5;
         self.release_vm_leases(context);
         let event = json!({ "event": "cluster.version", "version": version.0, "from": from.0 });
         self.publish(context, "cluster", event);

@@ -205,6 +205,11 @@ impl Metadata {
             volume.node = node;
         }
         volume.task = Some(VolumeTask { id: task, change: change.clone() });
+        for group in volume.groups().filter(|_| matches!(change, VolumeChange::Convert { .. })) {
+            if let Some(record) = self.partitions.get_mut(&group) {
+                record.stop_balancing();
+            }
+        }
         self.volumes.insert(name.to_owned(), volume.clone());
         if needs_no_node {
             self.finish_volume_task(context, name, task, &None);

@@ -230,6 +230,11 @@ fn commands() -> Vec<Command> {
         Command::ChangeBackups { change: metadata::BackupChange::Begin(metadata::BackupJobKind::Restore, node) },
         Command::ChangeSecrets { change: metadata::SecretChange::Delete(name()) },
         Command::ChangeLink { name: name(), change: metadata::links::LinkChange::Delete },
+        Command::Balance {
+            group,
+            wanted: Some(metadata::moves::Move { from: vec![node], to: vec![NodeId(9)], bytes: 5 }),
+        },
+        Command::ChangeTiers { change: metadata::tiers::TierChange::Configure(Box::default()) },
         Command::ChangeWebhook { name: name(), change: metadata::WebhookChange::Delete },
         Command::RemoveReplica { group, replica },
         Command::EvictVm { vm, epoch },

@@ -37,6 +37,7 @@ pub(crate) struct Views {
     /// Counts the records that were committed while this node led their partition.
     pub records_led: std::sync::atomic::AtomicU64,
     pub relays: RwLock<engine::Relays>,
+    pub tiers: OnceLock<std::sync::Weak<workers::Tiers>>,
     /// The engine of volumes has been started.
     pub runs_volumes: std::sync::atomic::AtomicBool,
     /// How many wait for the next state of the cluster.
@@ -221,6 +222,10 @@ impl NodeHandle {
     #[must_use]
     pub fn leader(&self, group: GroupId) -> Option<LeaderInfo> {
         self.views.leader(group)
+    }
+
+    pub(crate) fn tiers(&self) -> Option<Arc<workers::Tiers>> {
+        self.views.tiers.get()?.upgrade()
     }
 
     /// The reader of a partition that has a replica here.

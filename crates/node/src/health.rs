@@ -61,6 +61,7 @@ impl Health {
                 .collect(),
             volumes: status.volumes().map(|(view, status)| (view.group, status.clone())).collect(),
             beam_problems: self.attachments.problems(),
+            tier: self.handle.tiers().map(|tiers| tiers.report()),
             expiring_secrets: operations::expiring_secrets(&self.handle.metadata(), &self.vault, Clock.now().wall),
             ..HealthReport::default()
         };

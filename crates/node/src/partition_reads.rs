@@ -5,8 +5,8 @@ use std::time::Duration;
 use base::limits::{LOG_READ_BYTES_MAX, REQUEST_DEADLINE_DEFAULT};
 use base::{ErrorCode, GroupId};
 use engine::{PartitionBatches, ReadLog, ReadPartition, Reply, Request, RequestError, Target};
-use kafka::{OffsetLookupError, PartitionReader, find_offset};
-use stream::{FetchPlan, Isolation, ListQuery};
+use kafka::{OffsetLookupError, PartitionReader, find_offset, read_tier};
+use stream::{FetchPlan, Isolation, ListQuery, Seek};
 
 use crate::handle::NodeHandle;
 
@@ -42,25 +42,31 @@ pub(crate) async fn read(handle: &NodeHandle, read: ReadPartition) -> Result<Par
         let offset = out.begin.unwrap_or(read.offset).max(out.log_start_offset);
         (reader.plan_fetch(isolation, offset, bytes_max, None, true), offset, out)
     };
-    match plan {
-        FetchPlan::Tail(batches) => out.batches = batches,
-        FetchPlan::Wait | FetchPlan::OutOfRange => {}
+    let batches = match plan {
+        FetchPlan::Tail(batches) => Ok(batches),
+        FetchPlan::Wait | FetchPlan::OutOfRange | FetchPlan::ReadTier { .. } => Ok(Vec::new()),
         FetchPlan::ReadLog { low, high, bytes_max, seek, .. } => {
             let request = Request::ReadLog(ReadLog { group: read.group, low, high, bytes_max, seek });
-            match handle.request_within(REQUEST_DEADLINE_DEFAULT, Target::Here, request).await? {
-                Reply::Batches { batches, .. } => out.batches = batches,
-                other => return Err(failed(ErrorCode::Internal, format!("unexpected answer {other:?}"))),
-            }
+            handle.request_within(REQUEST_DEADLINE_DEFAULT, Target::Here, request).await.and_then(|reply| match reply {
+                Reply::Batches { batches, .. } => Ok(batches),
+                other => Err(failed(ErrorCode::Internal, format!("unexpected answer {other:?}"))),
+            })
         }
         _ => return Err(failed(ErrorCode::NotLeader, format!("this node no longer leads group {}", read.group))),
-    }
-    if isolation == Isolation::ReadCommitted {
+    };
+    let is_committed = isolation == Isolation::ReadCommitted;
+    {
         let reader = reader.read();
-        out.stability = Some(reader.stability());
-        let (batches, aborted) = reader.decided(offset, out.batches);
-        (out.batches, out.aborted) = (batches, Some(aborted));
+        out.stability = is_committed.then(|| reader.stability());
+        // The records may also have left the disk while they were read.
+        if !reader.is_offloaded(offset) {
+            let (batches, aborted) =
+                if is_committed { reader.decided(offset, batches?) } else { (batches?, Vec::new()) };
+            return Ok(PartitionBatches { batches, aborted: is_committed.then_some(aborted), ..out });
+        }
     }
-    Ok(out)
+    let block = read_tier(handle, read.group, &reader, Seek::Offset(offset), bytes_max).await?;
+    Ok(PartitionBatches { batches: block.batches, aborted: is_committed.then_some(block.aborted), ..out })
 }
 
 /// Until there is a record at the offset, or somebody else leads the partition.

@@ -21,6 +21,21 @@ pub(crate) const READ_BYTES: u32 = 1 << 20;
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(250);
 
 impl kafka::Broker for NodeHandle {
+    fn read_tier(
+        &self,
+        group: GroupId,
+        tier: Arc<::stream::tier::Tier>,
+        seek: ::stream::Seek,
+        bytes_max: usize,
+    ) -> BoxFuture<'_, Result<::stream::tier::Block, RequestError>> {
+        Box::pin(async move {
+            let tiers = self
+                .tiers()
+                .ok_or_else(|| workers::Failure::new(ErrorCode::ShuttingDown, "this node is starting or stopping"))?;
+            Ok(tiers.read(group, &tier, seek, bytes_max).await?)
+        })
+    }
+
     fn congestion(&self, group: GroupId) -> Option<tokio::sync::futures::Notified<'_>> {
         let engine = self.engines.of_group(group).0;
         self.congestion[engine].relief(&self.queues[engine])

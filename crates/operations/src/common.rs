@@ -248,6 +248,17 @@ async fn ask_each<T>(
     join_all(nodes.into_iter().map(one)).await
 }
 
+/// The leader of `__meta`, as far as this node knows.
+pub(crate) async fn cluster_leader(call: &Call<Ports>, deadline: Mono) -> Option<NodeId> {
+    status_of(call, call.context.core.me(), deadline)
+        .await
+        .ok()?
+        .groups
+        .iter()
+        .find(|it| it.group == GroupId::META)?
+        .leader
+}
+
 pub(crate) fn is_large(call: &Call<Ports>) -> bool {
     Mesh::of(call.context.core.metadata().nodes.len()) == Mesh::Sparse
 }

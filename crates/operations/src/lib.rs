@@ -59,6 +59,7 @@ mod template;
 mod testing;
 #[cfg(test)]
 mod tests;
+mod tier;
 mod tls;
 mod token;
 mod topic;
@@ -115,6 +116,7 @@ pub fn operations() -> Vec<Operation<Ports>> {
     all.extend(guest::operations());
     all.extend(secret::operations());
     all.extend(link::operations());
+    all.extend(tier::operations());
     all.extend(webhook::operations());
     all.extend(tls::operations());
     all.extend(backup::operations());

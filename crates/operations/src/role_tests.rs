@@ -19,7 +19,7 @@ static REGISTRY: LazyLock<Arc<Registry<Ports>>> = LazyLock::new(|| Arc::new(crat
 const WITHOUT_ROLE: &str = "access.login access.logout access.redeem access.whoami node.addresses \
                             sso.offer sso.start sso.finish tls.export user.client-config user.password";
 /// Nouns whose changes are for administrators.
-const ADMINISTRATION: &str = "access acl api-token backup cluster link node sso tls token user webhook";
+const ADMINISTRATION: &str = "access acl api-token backup cluster link node sso tier tls token user webhook";
 /// A query may be too long for a URL, which proxies also log.
 const READ_BY_POST: &str = "sql.query";
 /// Operations that name no object of a team.

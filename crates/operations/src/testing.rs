@@ -375,6 +375,7 @@ impl State {
     fn view(&self, node: NodeId, group: GroupId) -> GroupView {
         GroupView {
             log_start_offset: Some(0),
+            tier: None,
             group,
             replica: ReplicaId(node.0),
             role: if self.leader == Some(node) { "leader" } else { "follower" }.into(),

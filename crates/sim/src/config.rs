@@ -240,6 +240,10 @@ pub struct SimConfig {
     pub volumes: bool,
     /// The background work is that of a link, which follows a model of Kafka and is promoted.
     pub links: bool,
+    /// The background work is that of the balancer.
+    pub balance: bool,
+    /// The background work is that of a tiered topic.
+    pub tiers: bool,
     /// With `background`: its only users run jobs and read a share group.
     pub batch: bool,
     /// With `background`: nodes write their history, and its only user reads it and restarts a VM.
@@ -282,6 +286,8 @@ impl SimConfig {
             sleep: false,
             volumes: false,
             links: false,
+            balance: false,
+            tiers: false,
             batch: false,
             history: false,
             queries: false,

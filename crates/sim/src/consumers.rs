@@ -207,7 +207,10 @@ impl World {
                 self.fail("consumers keep what they saw", what);
                 Read::Later
             }
-            FetchPlan::NotLeader | FetchPlan::FencedEpoch | FetchPlan::UnknownEpoch => Read::Later,
+            // The client of tiers reads the store.
+            FetchPlan::ReadTier { .. } | FetchPlan::NotLeader | FetchPlan::FencedEpoch | FetchPlan::UnknownEpoch => {
+                Read::Later
+            }
         }
     }
 

@@ -161,6 +161,12 @@ struct WorldArgs {
     /// The background work is that of a link, which follows a model of Kafka and is promoted.
     #[arg(long, requires = "background")]
     links: bool,
+    /// The background work is that of the balancer.
+    #[arg(long, requires = "background")]
+    balance: bool,
+    /// The background work is that of a tiered topic.
+    #[arg(long, requires = "background")]
+    tiers: bool,
     /// With --background: its only users run jobs and read a share group.
     #[arg(long, requires = "background", conflicts_with = "apps")]
     batch: bool,
@@ -203,6 +209,8 @@ impl WorldArgs {
             sleep,
             volumes,
             links,
+            balance,
+            tiers,
             batch,
             history,
             queries,
@@ -229,6 +237,8 @@ impl WorldArgs {
             sleep,
             volumes,
             links,
+            balance,
+            tiers,
             batch,
             history,
             queries,

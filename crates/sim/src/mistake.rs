@@ -194,6 +194,22 @@ const OF_BATCH: &[Plant] = &[
     Plant::ShareLockIgnored,
 ];
 
+const OF_BALANCE: &[Plant] = &[
+    Plant::BalanceIgnoresZones,
+    Plant::BalanceMovesAssigned,
+    Plant::BalanceTrustsReports,
+    Plant::BalanceWithoutThreshold,
+];
+
+const OF_TIERS: &[Plant] = &[
+    Plant::TierCommitsFailedUpload,
+    Plant::TierCountsBytesTwice,
+    Plant::TierKeepsOrphans,
+    Plant::TierOffloadsEarly,
+    Plant::TierSharesFolders,
+    Plant::TierTakesStaleUpload,
+];
+
 const OF_LINKS: &[Plant] = &[
     Plant::LinkCopiesAborted,
     Plant::LinkIgnoresEpochs,
@@ -260,12 +276,17 @@ impl SimConfig {
         if matches!(mistake, Mistake::Code(plant) if crate::scale::invariant_against(plant).is_some()) {
             return SimConfig { nodes: 30, scale: true, plant: Some(mistake), ..SimConfig::new(seed) };
         }
-        if matches!(mistake, Mistake::Code(plant) if OF_LINKS.contains(&plant)) {
+        let [links, balance, tiers] =
+            [OF_LINKS, OF_BALANCE, OF_TIERS].map(|all| matches!(mistake, Mistake::Code(plant) if all.contains(&plant)));
+        if links || balance || tiers {
             return SimConfig {
                 seconds: 30,
                 clients: Some(0),
                 background: true,
-                links: true,
+                links,
+                balance,
+                tiers,
+                nodes: if balance { 5 } else { 3 },
                 faults: FaultSet([Fault::Transfer].into()),
                 plant: Some(mistake),
                 ..SimConfig::new(seed)

@@ -8,7 +8,8 @@ use base::simulation::Plant;
 
 use crate::check::Violation;
 use crate::check::background::{
-    alerts, apps, backups, cluster_keys, holders, images, jobs, links, own_topics, queue, sleep, volumes, webhooks,
+    alerts, apps, backups, balance, cluster_keys, holders, images, jobs, links, own_topics, queue, sleep, tiers,
+    volumes, webhooks,
 };
 use crate::config::SimConfig;
 use crate::mistake::Mistake;
@@ -98,6 +99,12 @@ fn own_checker(mistake: Mistake) -> Option<&'static str> {
         | Plant::MirrorTakesMarkers => links::SAME_OFFSETS,
         Plant::LinkPositionsEarly => links::POSITIONS,
         Plant::MirroredAfterPromotion => links::FINAL,
+        Plant::BalanceIgnoresZones | Plant::BalanceMovesAssigned => balance::RULES,
+        Plant::BalanceTrustsReports | Plant::BalanceWithoutThreshold => balance::SETTLES,
+        Plant::TierCommitsFailedUpload | Plant::TierOffloadsEarly | Plant::TierTakesStaleUpload => tiers::READABLE,
+        Plant::TierCountsBytesTwice => tiers::RETAINED,
+        Plant::TierKeepsOrphans => tiers::NO_ORPHANS,
+        Plant::TierSharesFolders => tiers::OWN_OBJECTS,
         Plant::WebhookResumesAtEnd | Plant::WebhookTimeoutCounts => webhooks::IN_ORDER,
         Plant::OldReplicaRetiredEarly | Plant::ReplicaEvicted => apps::AVAILABLE,
         Plant::ReplicaNotDrained => apps::DRAINED,

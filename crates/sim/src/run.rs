@@ -146,6 +146,8 @@ pub fn replay_command(cfg: &SimConfig) -> String {
         sleep,
         volumes,
         links,
+        balance,
+        tiers,
         batch,
         history,
         queries,
@@ -183,9 +185,10 @@ pub fn replay_command(cfg: &SimConfig) -> String {
     if *batch {
         command += " --batch";
     }
-    if *links {
-        command += " --links";
-    }
+    command.extend(
+        [(links, " --links"), (balance, " --balance"), (tiers, " --tiers")]
+            .map(|(is_set, flag)| if *is_set { flag } else { "" }),
+    );
     if *volumes {
         command += " --volumes";
     }

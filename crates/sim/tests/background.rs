@@ -110,6 +110,18 @@ fn links_keep_offsets_and_positions_under_faults() {
     }
 }
 
+fn with_balance_and_tiers(seed: u64) -> SimConfig {
+    SimConfig { nodes: 5, seconds: 15, balance: true, tiers: true, clients: Some(0), ..config(seed) }
+}
+
+#[test]
+fn balancing_ends_and_tiered_records_stay_readable_under_faults() {
+    let stats = check(&with_balance_and_tiers(67_100), 2);
+    for what in ["moves of the balancer", "balances awaited", "offloaded records compared", "late uploads"] {
+        assert!(stats.background.contains_key(what), "no {what}:\n{stats}");
+    }
+}
+
 fn with_history(seed: u64) -> SimConfig {
     SimConfig { history: true, clients: Some(0), ..config(seed) }
 }
@@ -152,6 +164,7 @@ fn background_work_survives_every_fault_and_every_command_is_used() {
     stats.add(&check(&with_apps(55_000), 60));
     stats.add(&check(&with_jobs(57_000), 60));
     stats.add(&check(&with_links(1), 100));
+    stats.add(&check(&with_balance_and_tiers(1), 40));
     stats.add(&check(&with_history(59_000), 30));
     stats.add(&check(&with_queries(61_000), 30));
     for nodes in [3, 5] {

@@ -28,6 +28,9 @@ pub enum PartitionCommand {
     /// The new state of a mirror. From cluster version 5 on.
     #[n(6)]
     Mirror(#[n(0)] crate::mirror::MirrorState),
+    /// A change of the records in the store. From cluster version 5 on.
+    #[n(7)]
+    Tier(#[n(0)] crate::tier::TierCommand),
 }
 
 impl PartitionCommand {

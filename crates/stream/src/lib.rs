@@ -36,6 +36,7 @@ pub mod restored;
 mod rewrite;
 mod scan;
 mod state;
+pub mod tier;
 pub mod topic;
 mod transactions;
 mod update;

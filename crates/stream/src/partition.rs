@@ -16,6 +16,7 @@ use crate::leader::{LeaderState, StageError, Staged};
 use crate::pending_retries::PendingRetries;
 use crate::producer::ActiveProducer;
 use crate::state::{ApplyError, PartitionSnapshot, PartitionState};
+use crate::tier::Tier;
 use crate::{CommittedBatch, OpenTransaction, TransactionIndex, marker};
 
 /// One replica of a partition.
@@ -61,6 +62,24 @@ impl Partition {
     /// First offset that can be read.
     #[must_use]
     pub fn log_start_offset(&self) -> i64 {
+        self.tier().map_or(self.local_start_offset(), |tier| tier.start)
+    }
+
+    /// The records in the store, while tiering is on.
+    #[must_use]
+    pub fn tier(&self) -> Option<&std::sync::Arc<Tier>> {
+        self.state.tier.as_ref().filter(|tier| tier.is_on())
+    }
+
+    /// The same list, also while tiering is off.
+    #[must_use]
+    pub fn tier_or_default(&self) -> Tier {
+        self.state.tier.as_deref().cloned().unwrap_or_default()
+    }
+
+    /// First offset that can be read from this replica's disk.
+    #[must_use]
+    pub fn local_start_offset(&self) -> i64 {
         self.state.log_start_offset.max(self.first_offset)
     }
 
@@ -115,7 +134,7 @@ impl Partition {
     /// Offset below which all records are decided: they belong to no transaction, or to one that has ended.
     #[must_use]
     pub fn last_stable_offset(&self) -> i64 {
-        let start = self.log_start_offset();
+        let start = self.local_start_offset();
         let end = self.next_offset();
         self.state.transactions.as_ref().map_or(end, |it| it.index.last_stable_offset(start, end))
     }

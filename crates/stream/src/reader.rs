@@ -5,6 +5,7 @@
 //! shows is committed.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use base::limits::PARTITION_TAIL_BYTES;
 use bytes::Bytes;
@@ -13,6 +14,7 @@ use minicbor::{Decode, Encode};
 use crate::batch::BatchError;
 use crate::index::{BatchIndex, Place};
 use crate::limits::FETCH_BATCHES_MAX;
+use crate::tier::Tier;
 use crate::{AbortedTransaction, ArchivedRange, BatchHeader, CommittedBatch, TransactionIndex, Update, scan};
 
 /// One partition as its readers on this node see it.
@@ -21,7 +23,8 @@ pub struct Reader {
     leader_epoch: Option<i32>,
     /// Offset after the last batch taken in: all that are handed in are committed.
     high_watermark: i64,
-    log_start_offset: i64,
+    local_start: i64,
+    tier: Option<Arc<Tier>>,
     last_index: u64,
     archived: Vec<ArchivedRange>,
     /// Below this offset only the archive knows which records are left.
@@ -89,6 +92,11 @@ pub enum FetchPlan {
         seek: Option<Seek>,
         /// What the batches in the range come to.
         bytes: usize,
+    },
+    /// Read from the [store](Reader::tier). One batch comes in any case.
+    ReadTier {
+        offset: i64,
+        bytes_max: usize,
     },
     /// Nothing yet: the offset is the high watermark, or nothing from there on is decided.
     Wait,
@@ -166,7 +174,8 @@ impl Reader {
         Reader {
             leader_epoch: None,
             high_watermark: 0,
-            log_start_offset: 0,
+            local_start: 0,
+            tier: None,
             last_index: 0,
             archived: Vec::new(),
             compacted_below: 0,
@@ -205,11 +214,12 @@ impl Reader {
         }
         self.leader_epoch = update.leader_epoch;
         self.transactions = update.transactions;
-        if self.log_start_offset != update.log_start_offset {
-            self.log_start_offset = update.log_start_offset;
+        self.tier = update.tier;
+        if self.local_start != update.log_start_offset {
+            self.local_start = update.log_start_offset;
             self.index.forget_below(update.log_start_offset);
         }
-        let unchanged = self.log_start_offset.max(self.compacted_below);
+        let unchanged = self.local_start.max(self.compacted_below);
         while let Some(oldest) = self.tail.front().filter(|batch| batch.last_offset < unchanged) {
             self.tail_bytes -= oldest.data.len();
             self.tail.pop_front();
@@ -250,7 +260,32 @@ impl Reader {
     /// First offset that can be read.
     #[must_use]
     pub fn log_start_offset(&self) -> i64 {
-        self.log_start_offset
+        self.tier.as_ref().map_or(self.local_start, |tier| tier.start)
+    }
+
+    /// The records in the store, while tiering is on.
+    #[must_use]
+    pub fn tier(&self) -> Option<&Arc<Tier>> {
+        self.tier.as_ref()
+    }
+
+    /// Whether the offset can be read only from the store.
+    #[must_use]
+    pub fn is_offloaded(&self, offset: i64) -> bool {
+        offset < self.local_start && self.tier.as_ref().is_some_and(|tier| (tier.start..tier.end()).contains(&offset))
+    }
+
+    /// The greatest timestamp of the objects that have such offsets.
+    #[must_use]
+    pub fn offloaded_max_timestamp(&self) -> Option<i64> {
+        let tier = self.tier.as_ref().filter(|tier| tier.start < self.local_start)?;
+        tier.pieces.iter().take_while(|it| it.base < self.local_start).map(|it| it.max_timestamp).max()
+    }
+
+    /// First offset that can be read from the disk.
+    #[must_use]
+    pub fn local_start_offset(&self) -> i64 {
+        self.local_start
     }
 
     /// Offset below which compaction may have left gaps.
@@ -262,7 +297,7 @@ impl Reader {
     /// Offset below which all transactions are decided.
     #[must_use]
     pub fn last_stable_offset(&self) -> i64 {
-        self.transactions.last_stable_offset(self.log_start_offset, self.high_watermark)
+        self.transactions.last_stable_offset(self.local_start, self.high_watermark)
     }
 
     #[must_use]
@@ -287,7 +322,7 @@ impl Reader {
     #[must_use]
     pub fn decided(&self, offset: i64, mut batches: Vec<Bytes>) -> (Vec<Bytes>, Vec<AbortedTransaction>) {
         // They were deleted while they were read, and nobody knows any more which of them were aborted.
-        if offset < self.log_start_offset {
+        if offset < self.local_start {
             return (Vec::new(), Vec::new());
         }
         let stable = self.last_stable_offset();
@@ -310,7 +345,10 @@ impl Reader {
     #[must_use]
     pub fn bytes_available(&self, isolation: Isolation, offset: i64, enough: usize) -> usize {
         let end = self.end(isolation);
-        if offset >= end || offset < self.log_start_offset {
+        if self.is_offloaded(offset) {
+            return enough;
+        }
+        if offset >= end || offset < self.local_start {
             return 0;
         }
         if self.tail.front().is_some_and(|batch| batch.base_offset <= offset) {
@@ -351,7 +389,14 @@ impl Reader {
     /// As [`Reader::plan_fetch`], whether this node leads or not. An offset that is out of range on a follower may be valid.
     #[must_use]
     pub fn plan_read(&self, isolation: Isolation, offset: i64, bytes_max: usize, min_one: bool) -> FetchPlan {
-        if offset < self.log_start_offset || offset > self.high_watermark {
+        if self.is_offloaded(offset) {
+            return if bytes_max == 0 && !min_one {
+                FetchPlan::Tail(Vec::new())
+            } else {
+                FetchPlan::ReadTier { offset, bytes_max }
+            };
+        }
+        if offset < self.local_start || offset > self.high_watermark {
             return FetchPlan::OutOfRange;
         }
         let end = self.end(isolation);
@@ -429,7 +474,7 @@ impl Reader {
         };
         let place = match query {
             ListQuery::Earliest => {
-                let offset = self.log_start_offset;
+                let offset = self.log_start_offset();
                 let leader_epoch = self.index.epoch_at(offset).unwrap_or(-1);
                 return ListOffset::Found { offset, timestamp: -1, leader_epoch };
             }
@@ -440,7 +485,7 @@ impl Reader {
                 return ListOffset::Found { offset: self.last_stable_offset(), timestamp: -1, leader_epoch: epoch };
             }
             // All are deleted. The index may still know the last of them.
-            _ if self.log_start_offset == self.high_watermark => None,
+            _ if self.local_start == self.high_watermark => None,
             _ if !archive => self.in_log(query),
             ListQuery::Timestamp(timestamp) => {
                 if let Some(found) = self.archived_since(timestamp) {
@@ -473,7 +518,7 @@ impl Reader {
 
     /// The batch that holds the answer to a lookup by time, among those that have not left the log.
     fn in_log(&self, query: ListQuery) -> Option<Place> {
-        let from = Some(self.log_start_offset.max(self.compacted_below)).filter(|from| *from < self.high_watermark)?;
+        let from = Some(self.local_start.max(self.compacted_below)).filter(|from| *from < self.high_watermark)?;
         match query {
             ListQuery::Timestamp(timestamp) => self.index.at_timestamp(timestamp, from),
             ListQuery::MaxTimestamp => self.index.max_timestamp(from),
@@ -519,12 +564,12 @@ impl Reader {
 
     /// Those with records that can be read.
     fn archived_ranges(&self) -> impl Iterator<Item = &ArchivedRange> {
-        self.archived.iter().skip_while(|range| range.next_offset <= self.log_start_offset)
+        self.archived.iter().skip_while(|range| range.next_offset <= self.local_start)
     }
 
     fn archived_since(&self, timestamp: i64) -> Option<ListOffset> {
         let range = self.archived_ranges().find(|range| range.max_timestamp >= timestamp)?;
-        let seek = Some(Seek::Timestamp(timestamp, self.log_start_offset));
+        let seek = Some(Seek::Timestamp(timestamp, self.local_start));
         Some(ListOffset::InBatch { index: range.first, seek, leader_epoch: -1, data: None })
     }
 

@@ -1,6 +1,7 @@
 //! The replicated state of a partition: the same on all replicas that have applied the same entries.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use base::hash64;
 use base::simulation::{Plant, planted};
@@ -13,6 +14,7 @@ use crate::PartitionCommand;
 use crate::batch::{BatchError, BatchHeader};
 use crate::mirror::MirrorState;
 use crate::producer::{ProducerState, ProducerTable};
+use crate::tier::Tier;
 use crate::transactions::{TransactionTable, TransactionTableSnapshot};
 
 /// Dates that a partition keeps. The records of an older one count as written at the next.
@@ -36,6 +38,7 @@ pub(crate) struct PartitionState {
     /// See [`crate::Partition::dates`].
     pub(crate) dates: BTreeMap<i64, i64>,
     pub(crate) mirror: Option<MirrorState>,
+    pub(crate) tier: Option<Arc<Tier>>,
 }
 
 /// A [`PartitionState`] as checkpoints keep it.
@@ -63,6 +66,8 @@ pub struct PartitionSnapshot {
     share_groups: Option<Box<ShareGroups>>,
     #[n(10)]
     mirror: Option<MirrorState>,
+    #[n(11)]
+    tier: Option<Tier>,
 }
 
 /// Why an entry cannot be applied. Fatal for the group: it is never skipped.
@@ -107,6 +112,7 @@ impl PartitionState {
             dates,
             share_groups,
             mirror,
+            tier,
         } = self;
         PartitionSnapshot {
             epoch_base: *epoch_base,
@@ -119,6 +125,7 @@ impl PartitionState {
             coordinated_transactions: coordinated_transactions.as_ref().map(|it| it.snapshot()),
             share_groups: share_groups.clone(),
             mirror: *mirror,
+            tier: tier.as_deref().cloned(),
             dates: Some(dates.clone()).filter(|dates| !dates.is_empty()),
         }
     }
@@ -136,6 +143,7 @@ impl PartitionState {
             dates,
             share_groups,
             mirror,
+            tier,
         } = snapshot;
         let groups = groups.map(|groups| Box::new(Groups::restore(groups)));
         let transactions = transactions.map(|it| Box::new(TransactionTable::restore(it)));
@@ -153,6 +161,7 @@ impl PartitionState {
             dates: dates.unwrap_or_default(),
             share_groups,
             mirror,
+            tier: tier.map(Arc::new),
         }
     }
 
@@ -172,7 +181,12 @@ impl PartitionState {
         let own = self.transactions.as_ref().and_then(|transactions| transactions.digest());
         let coordinated = self.coordinated_transactions.as_ref().map(|transactions| transactions.digest());
         let shares = self.share_groups.as_ref().map(|groups| groups.digest());
-        own.into_iter().chain(coordinated).chain(shares).fold(digest, |digest, more| hash64(&[digest, more]))
+        let tier = self.tier.as_ref().map(|it| hash64(&[it.revision, it.start as u64, it.end() as u64]));
+        own.into_iter()
+            .chain(coordinated)
+            .chain(shares)
+            .chain(tier)
+            .fold(digest, |digest, more| hash64(&[digest, more]))
     }
 
     /// The header of a committed batch, if it continues the partition. Changes nothing.
@@ -201,10 +215,15 @@ impl PartitionState {
         let command = wire::decode(data).map_err(|error| ApplyError::Command { index, reason: error.to_string() })?;
         match command {
             PartitionCommand::StartAt(offset) => {
-                self.log_start_offset = self.log_start_offset.max(offset.min(self.next_offset));
-                let start = self.log_start_offset;
-                self.change_transactions(|it| it.index.forget_below(start));
-                self.dates.retain(|offset, _| *offset > start);
+                self.delete_local_below(offset);
+                if let Some(tier) = &mut self.tier {
+                    Arc::make_mut(tier).delete_below(offset.min(self.next_offset));
+                }
+            }
+            PartitionCommand::Tier(command) => {
+                let local_start =
+                    Arc::make_mut(self.tier.get_or_insert_default()).apply(command, self.log_start_offset);
+                self.delete_local_below(local_start);
             }
             PartitionCommand::Mirror(state) => self.mirror = Some(state),
             PartitionCommand::Date(time) => {
@@ -225,6 +244,13 @@ impl PartitionState {
         }
         self.log_digest = hash64(&[self.log_digest, index, self.log_start_offset as u64]);
         Ok(())
+    }
+
+    fn delete_local_below(&mut self, offset: i64) {
+        self.log_start_offset = self.log_start_offset.max(offset.min(self.next_offset));
+        let start = self.log_start_offset;
+        self.change_transactions(|it| it.index.forget_below(start));
+        self.dates.retain(|offset, _| *offset > start);
     }
 
     /// Records the sequence and the transaction of an idempotent producer's batch.

@@ -13,12 +13,14 @@ use crate::rewrite;
 mod compaction;
 mod settings;
 mod throttle;
+mod tiering;
 
 pub use compaction::{CLEANUP_POLICY, Compaction, allows_deletion};
 pub use settings::{
     Effect, Setting, ValueType, caveat, check_config, effective_settings, find, key_of_default, nearest, settings,
 };
 pub use throttle::{ThrottleSide, is_throttle};
+pub use tiering::{DELETE_ON_DISABLE, REMOTE_STORAGE, Tiering, is_for_tiers, is_set, needs_tiers};
 
 /// Why a topic is refused.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

@@ -13,8 +13,10 @@ pub struct Update {
     pub leader_epoch: Option<i32>,
     /// Offset after the last committed record.
     pub high_watermark: i64,
-    /// First offset that can be read.
+    /// First offset that can be read from the disk.
     pub log_start_offset: i64,
+    /// Always: [`crate::Partition::tier`].
+    pub tier: Option<std::sync::Arc<crate::tier::Tier>>,
     /// Always: [`crate::Partition::transaction_index`].
     pub transactions: TransactionIndex,
     /// Batches committed since the last update, in order.

@@ -1,4 +1,4 @@
-//! Background work: webhooks, alerts, Erlang attachments, images, volumes, backups, links, jobs for records, the cluster's
+//! Background work: webhooks, alerts, Erlang attachments, images, volumes, backups, links, balancing, tiers, jobs for records, the cluster's
 //! keys, and the topics that nodes write: the audit trail, the history, consoles and `__consumer_offsets`.
 //!
 //! A worker is an `async` function that acts as a client of its cluster. It reaches everything through the crate `ports` and
@@ -22,6 +22,7 @@ mod apps;
 mod attachments;
 mod audit;
 mod backups;
+mod balance;
 mod certificates;
 mod cluster_keys;
 mod consoles;
@@ -33,6 +34,7 @@ mod images;
 pub mod limits;
 mod links;
 mod offsets_topic;
+mod pace;
 pub mod ports;
 mod producer;
 pub mod queries;
@@ -42,6 +44,7 @@ mod scaling;
 mod services;
 #[cfg(test)]
 mod testing;
+mod tiers;
 mod transaction;
 mod transfer;
 mod usage;
@@ -51,7 +54,6 @@ mod write_rules;
 
 use std::sync::Arc;
 
-use base::Millis;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::mpsc;
@@ -64,9 +66,11 @@ pub use self::context::{Context, until_ready};
 pub use self::failure::{Failure, Result};
 pub use self::images::Images;
 pub use self::offsets_topic::coordinated_groups;
+pub use self::pace::Pace;
 use self::ports::Ports;
 pub use self::scaling::clients::AppClients;
 pub use self::services::{Services, Stream};
+pub use self::tiers::{Tiers, tier_folder};
 pub use self::volumes::client::VolumeClient;
 
 /// The workers of one node.
@@ -74,22 +78,24 @@ pub struct Workers {
     pub attachments: Arc<Attachments>,
     pub consoles: mpsc::Sender<ConsoleLines>,
     pub images: Arc<Images>,
+    pub tiers: Arc<Tiers>,
     /// By name. The node runs each of them until it stops; none returns.
     pub tasks: Vec<(&'static str, BoxFuture<'static, ()>)>,
 }
 
 impl Workers {
-    /// Registers their services. An alert must hold, or be gone, for `alert_delay` before it is announced.
+    /// Registers their services.
     #[must_use]
-    pub fn new(context: &Context, services: &Services, ports: &Ports, alert_delay: Millis) -> Workers {
+    pub fn new(context: &Context, services: &Services, ports: &Ports, pace: Pace) -> Workers {
         transfer::serve(context, services, &ports.files);
         scaling::survey::serve(services, ports);
         let attachments = Attachments::serve(context, services, ports);
         let images = Images::serve(context, services, ports);
         let backups = backups::Backups::serve(context, services, ports, &images);
         let (consoles, console_queue) = mpsc::channel(limits::CONSOLES_WAITING_MAX);
+        let tiers = Tiers::serve(services, ports, pace);
         let tasks = vec![
-            ("alerts", alerts::run(context.clone(), services.clone(), alert_delay).boxed()),
+            ("alerts", alerts::run(context.clone(), services.clone(), pace.alert_delay).boxed()),
             ("apps", apps::run(context.clone(), ports.clone()).boxed()),
             ("apps/certificates", certificates::run(context.clone(), ports.clone()).boxed()),
             ("apps/scaling", scaling::run(services.clone()).boxed()),
@@ -108,7 +114,9 @@ impl Workers {
             ("vms/volume-copies", volumes::copies::run(services.clone(), ports.clone()).boxed()),
             ("webhooks", webhooks::run(context.clone(), ports.clone()).boxed()),
             ("history", usage::Usage::serve(services, ports.gauges.clone()).run().boxed()),
+            ("balancer", balance::run(services, ports, pace.balance_interval)),
+            ("tiers", tiers.clone().run().boxed()),
         ];
-        Workers { attachments, consoles, images, tasks }
+        Workers { attachments, consoles, images, tiers, tasks }
     }
 }

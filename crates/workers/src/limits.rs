@@ -25,3 +25,14 @@ pub const EACH_RESULT_BYTES_MAX: usize = 1_000_000;
 pub const EACH_LOG_BYTES_MAX: usize = 64 << 10;
 /// VMs of one node whose figures `muster.history` keeps; the oldest ones count.
 pub const HISTORY_VMS_MAX: usize = 200;
+
+/// Groups whose replicas the balancer moves at once.
+pub const BALANCE_MOVES_MAX: usize = 32;
+/// Moves of replicas in one plan. The next plans have the rest.
+pub const BALANCE_PLAN_MOVES_MAX: usize = 1_024;
+/// Records in one object of a tiered topic. A last batch can exceed it.
+pub const TIER_OBJECT_BYTES_MAX: u64 = 16 << 20;
+/// Memory of a node for the objects that it is uploading.
+pub const TIER_UPLOAD_BYTES_MAX: u64 = 32 << 20;
+/// Memory of a node for the records that it has read from the store.
+pub const TIER_CACHE_BYTES_MAX: u64 = 32 << 20;

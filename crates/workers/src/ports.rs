@@ -14,6 +14,7 @@ use futures::stream::BoxStream;
 use metadata::{ClusterKey, KeyCopies};
 use ports::{BeamOutcome, BeamRequest};
 
+pub use crate::balance::survey::ReplicaCounters;
 pub use crate::links::source::{Source, Sources};
 use crate::{AuditBacklog, Result, Stream};
 
@@ -88,7 +89,7 @@ pub struct Response {
     pub retry_after: Option<Duration>,
 }
 
-/// The directories and buckets that hold backups.
+/// The directories and buckets that hold backups or tiered records.
 #[async_trait]
 pub trait Stores: Send + Sync {
     /// With `create`, a missing directory is made.
@@ -192,6 +193,7 @@ pub trait Gauges: Send + Sync {
     fn history_interval(&self) -> Option<base::Millis>;
 
     async fn read(&self) -> Result<ports::Reading>;
+    async fn read_replicas(&self) -> Result<BTreeMap<GroupId, ReplicaCounters>>;
 }
 
 /// The guests that run on this node.

@@ -65,10 +65,19 @@ pub(crate) async fn for_each_wanted<K: Ord + Clone, F: Future<Output = ()>>(
     wanted: impl Fn() -> BTreeSet<K>,
     work: impl Fn(K) -> F,
 ) {
+    let wanted = &wanted;
+    for_each_listed(|old| context.wait_for(move || Some(wanted()).filter(|keys| *keys != old)), work).await;
+}
+
+/// The same with the keys that `next` returns. It gets the present ones.
+pub(crate) async fn for_each_listed<K: Ord + Clone, N: Future<Output = BTreeSet<K>>, F: Future<Output = ()>>(
+    next: impl Fn(BTreeSet<K>) -> N,
+    work: impl Fn(K) -> F,
+) {
     let mut started = BTreeMap::<K, AbortHandle>::new();
     let mut running = FuturesUnordered::new();
     loop {
-        let changed = context.wait_for(|| Some(wanted()).filter(|keys| !keys.iter().eq(started.keys())));
+        let changed = next(started.keys().cloned().collect());
         let keys = race(changed, keep_running(&mut running)).await;
         for (_, handle) in started.extract_if(.., |key, _| !keys.contains(key)) {
             handle.abort();

@@ -47,6 +47,12 @@ pub const EXCEPTIONS: &[Exception] = &[
     },
     Exception {
         rule: "sleep-in-test",
+        path: "crates/testkit/src/seaweedfs.rs",
+        item: "sleep(",
+        reason: "it is the delay of a distant store",
+    },
+    Exception {
+        rule: "sleep-in-test",
         path: "crates/testkit/examples/links.rs",
         item: "sleep(",
         reason: "it paces a producer to a fixed rate",

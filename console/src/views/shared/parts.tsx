@@ -4,7 +4,7 @@ import { label } from "../../format";
 import { useQuery } from "../../router";
 
 const TONES: [Tone, RegExp][] = [
-  ["good", /^(running|healthy|ready|stable|valid|ok|allow|leader|connected|succeeded)$/i],
+  ["good", /^(running|healthy|ready|balanced|stable|valid|ok|allow|leader|connected|succeeded)$/i],
   ["bad", /^(failed|unhealthy|lost|unreachable|missing|stalled|damaged|failing|refused|deny|dead)$/i],
   ["warn", /^(pending|restarting|expired|unknown|suspended|degraded|blocked|unready|rolling back)$/i],
   ["neutral", /^(waiting|sleeping)$/],

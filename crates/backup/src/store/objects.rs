@@ -16,7 +16,7 @@ use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{ObjectStore, ObjectStoreExt, PutPayload};
 
-use super::{BACKUPS, Backend, CHUNKS, Entry, LOCKS, Location, S3Options, check_size, invalid, s3, unfinished};
+use super::{Backend, Entry, Location, S3Options, check_size, invalid, s3, unfinished};
 use crate::codec::blocking;
 use crate::limits::STORE_REQUEST_TIMEOUT;
 use crate::{Error, Result};
@@ -95,9 +95,8 @@ impl Backend for Objects {
         })
     }
 
-    fn head<'a>(&'a self, path: &'a str, bytes: u64) -> BoxFuture<'a, Result<Option<Bytes>>> {
-        self.request("read from", async move { found(self.objects.get_range(&Path::from(path), 0..bytes).await) })
-            .boxed()
+    fn get_range<'a>(&'a self, path: &'a str, range: std::ops::Range<u64>) -> BoxFuture<'a, Result<Option<Bytes>>> {
+        self.request("read from", async move { found(self.objects.get_range(&Path::from(path), range).await) }).boxed()
     }
 
     fn put<'a>(&'a self, path: &'a str, bytes: Vec<u8>) -> BoxFuture<'a, Result<()>> {
@@ -141,11 +140,11 @@ impl Backend for Objects {
         })
     }
 
-    fn make_private(&self) -> BoxFuture<'_, Result<()>> {
-        Box::pin(async {
+    fn make_private(&self, folders: &'static [&'static str]) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
             let Some(root) = self.directory.clone() else { return Ok(()) };
             let name = self.name.clone();
-            blocking(move || [BACKUPS, CHUNKS, LOCKS].iter().try_for_each(|it| make(&name, &root.join(it)))).await
+            blocking(move || folders.iter().try_for_each(|it| make(&name, &root.join(it)))).await
         })
     }
 
@@ -153,6 +152,14 @@ impl Backend for Objects {
         Box::pin(async move {
             if let Some(root) = self.directory.clone() {
                 unfinished::remove(root, before_ms).await;
+            }
+        })
+    }
+
+    fn tidy<'a>(&'a self, folder: &'a str, is_unused: bool) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            if let Some(root) = &self.directory {
+                unfinished::tidy(root.join(folder), is_unused).await;
             }
         })
     }

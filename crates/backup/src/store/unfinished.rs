@@ -23,6 +23,22 @@ pub(super) async fn remove(root: PathBuf, before_ms: i64) {
     let _ = tokio::time::timeout(STORE_REQUEST_TIMEOUT, work).await;
 }
 
+pub(super) async fn tidy(folder: PathBuf, is_unused: bool) {
+    let work = crate::codec::blocking(move || {
+        // A file's time comes from the server of the file system. If that is behind, a failed upload is repeated.
+        for file in entries(&folder).filter(|file| is_unfinished(&file.file_name().to_string_lossy())) {
+            let age = file.metadata().and_then(|it| it.modified()).ok().and_then(|changed| changed.elapsed().ok());
+            if is_unused || age > Some(STORE_REQUEST_TIMEOUT) {
+                let _ = std::fs::remove_file(file.path());
+            }
+        }
+        if is_unused {
+            let _ = std::fs::remove_dir(&folder);
+        }
+    });
+    let _ = tokio::time::timeout(STORE_REQUEST_TIMEOUT, work).await;
+}
+
 fn entries(folder: &Path) -> impl Iterator<Item = DirEntry> + use<> {
     std::fs::read_dir(folder).into_iter().flatten().flatten()
 }

@@ -334,18 +334,38 @@ super::table! {
         BackupReusesOldSnapshot "backup-reuses-old-snapshot"
             "A backup saves a volume from the snapshot that an earlier backup left behind.",
         LinkCopiesAborted "link-copies-aborted"
-        "A link copies the records of aborted transactions.",
-    LinkIgnoresEpochs "link-ignores-epochs"
-        "A link continues with a leader of its source that has lost records.",
-    LinkPositionsEarly "link-positions-early"
-        "A link copies a group's position before the records below it.",
-    LinkPromotedWithLag "link-promoted-with-lag"
-        "A link is promoted before its last records are copied.",
-    MirrorTakesMarkers "mirror-takes-markers"
-        "The end of a local transaction takes an offset of a mirror.",
-    MirroredAfterPromotion "mirrored-after-promotion"
-        "A promoted partition still takes a link's records.",
-    WebhookResumesAtEnd "webhook-resumes-at-end"
+            "A link copies the records of aborted transactions.",
+        LinkIgnoresEpochs "link-ignores-epochs"
+            "A link continues with a leader of its source that has lost records.",
+        LinkPositionsEarly "link-positions-early"
+            "A link copies a group's position before the records below it.",
+        LinkPromotedWithLag "link-promoted-with-lag"
+            "A link is promoted before its last records are copied.",
+        MirrorTakesMarkers "mirror-takes-markers"
+            "The end of a local transaction takes an offset of a mirror.",
+        MirroredAfterPromotion "mirrored-after-promotion"
+            "A promoted partition still takes a link's records.",
+        BalanceIgnoresZones "balance-ignores-zones"
+            "The balancer moves a replica into a zone that has one.",
+        BalanceMovesAssigned "balance-moves-assigned"
+            "The balancer moves what an operator has assigned.",
+        BalanceTrustsReports "balance-trusts-reports"
+            "The balancer counts replicas where old reports have them.",
+        BalanceWithoutThreshold "balance-without-threshold"
+            "The balancer moves replicas for any gain, however small.",
+        TierCommitsFailedUpload "tier-commits-failed-upload"
+            "An object is listed although its upload has failed.",
+        TierCountsBytesTwice "tier-counts-bytes-twice"
+            "Retention counts both the local and the uploaded copy of records.",
+        TierKeepsOrphans "tier-keeps-orphans"
+            "Objects that were never listed stay in the store.",
+        TierOffloadsEarly "tier-offloads-early"
+            "Local records are deleted before their upload is committed.",
+        TierSharesFolders "tier-shares-folders"
+            "Clusters with the same store use the same folders.",
+        TierTakesStaleUpload "tier-takes-stale-upload"
+            "An object is listed although it does not continue the list.",
+        WebhookResumesAtEnd "webhook-resumes-at-end"
             "A new leader sends a webhook only the events from now on.",
         WebhookTimeoutCounts "webhook-timeout-counts"
             "An event counts as delivered although the receiver did not answer.",

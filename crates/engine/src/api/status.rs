@@ -103,4 +103,21 @@ pub struct GroupView {
     pub lost_in_wal: Option<u64>,
     #[n(13)]
     pub volume: Option<Box<volume::Status>>,
+    #[n(14)]
+    pub tier: Option<Box<TierView>>,
+}
+
+/// The part of a tiered partition that is in the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Encode, Decode)]
+pub struct TierView {
+    #[n(0)]
+    pub local_start_offset: i64,
+    /// The records below this offset are uploaded.
+    #[n(1)]
+    pub end_offset: i64,
+    #[n(2)]
+    pub bytes: u64,
+    /// The size of the records that are not uploaded.
+    #[n(3)]
+    pub pending_bytes: u64,
 }

@@ -192,7 +192,8 @@ impl<'a> Additions<'a> {
 
     /// A reassigned partition that has lost a replica while it waited for its turn is a repair.
     fn only_moves(&self, partition: &PartitionRecord) -> bool {
-        partition.reassignment().is_some() && partition.replicas.iter().all(|replica| self.is_sound(replica))
+        (partition.reassignment().is_some() || partition.balancing().is_some())
+            && partition.replicas.iter().all(|replica| self.is_sound(replica))
     }
 
     /// The nodes that have a sound replica of the partition.

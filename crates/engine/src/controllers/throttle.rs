@@ -86,13 +86,12 @@ impl Throttle {
 
 /// What limits the messages to a node's replica, if anything does.
 fn rates(view: &View<'_>, group: GroupId, to: NodeId) -> Option<Rates> {
-    if view.metadata.broker_settings.is_empty() {
+    let learners = &view.groups.get(&group)?.membership.learners;
+    // The replica of a volume limits its own catch-up.
+    if learners.is_empty() || group.is_volume() || !learners.contains(&replica_on(view.metadata, group, to)?) {
         return None;
     }
-    let (partition, replica) = (view.metadata.partitions.get(&group)?, replica_on(view.metadata, group, to)?);
-    if !view.groups.get(&group)?.membership.learners.contains(&replica) {
-        return None;
-    }
+    let partition = view.metadata.partitions.get(&group)?;
     let leader = view.metadata.throttled_rate(ThrottleSide::Leader, partition, view.me());
     let follower = view.metadata.throttled_rate(ThrottleSide::Follower, partition, to);
     leader.or(follower).map(|_| Rates { leader, follower })

@@ -125,6 +125,7 @@ impl Request {
             | Request::EndTransaction { group, .. }
             | Request::Volume { group, .. }
             | Request::Mirror { group, .. }
+            | Request::Tier { group, .. }
             | Request::Producers { group } => Some(*group),
             Request::Command(_)
             | Request::Barrier

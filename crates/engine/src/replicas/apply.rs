@@ -44,7 +44,7 @@ impl Replicas {
         replica.applied = entry.index;
         replica.applied_term = entry.term;
         let result = command.as_ref().map(|command| &command.result);
-        let log_start_offset = replica.as_partition().map_or(0, |partition| partition.start_offset());
+        let log_start_offset = replica.as_partition().map_or(0, |partition| partition.state.log_start_offset());
         let mut answers: Vec<Answer> = Vec::new();
         if let Some(waiter) = replica.waiters.remove(&entry.index) {
             answers.push(settle(entry.index, &entry, &waiter, result, log_start_offset));
@@ -78,8 +78,8 @@ fn settle(index: u64, entry: &Entry, waiter: &Waiter, result: Option<&CommandRes
         }
         Awaited::Deleted(origin) if is_same_entry => (origin, Ok(Reply::RecordsDeleted { log_start_offset })),
         Awaited::Deleted(origin) => (origin, lost("deletion was")),
-        Awaited::Mirror(origin) if is_same_entry => (origin, Ok(Reply::Done)),
-        Awaited::Mirror(origin) => (origin, lost("command was")),
+        Awaited::Applied(origin) if is_same_entry => (origin, Ok(Reply::Done)),
+        Awaited::Applied(origin) => (origin, lost("command was")),
         // The volume has answered it if its entry was applied.
         Awaited::Blocks(origin) => (origin, lost("write was")),
         Awaited::Produced(produce) => (produce.origin, lost("records were")),

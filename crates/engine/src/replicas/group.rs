@@ -36,8 +36,8 @@ pub(crate) enum Awaited {
     Produced(PendingProduce),
     /// The deletion of records.
     Deleted(Origin),
-    /// A command of a mirror.
-    Mirror(Origin),
+    /// A command of a mirror or a tier.
+    Applied(Origin),
     /// A command of a volume.
     Blocks(Origin),
 }
@@ -45,9 +45,10 @@ pub(crate) enum Awaited {
 impl Awaited {
     pub fn origin(&self) -> Origin {
         match self {
-            Awaited::Command(origin) | Awaited::Deleted(origin) | Awaited::Mirror(origin) | Awaited::Blocks(origin) => {
-                *origin
-            }
+            Awaited::Command(origin)
+            | Awaited::Deleted(origin)
+            | Awaited::Applied(origin)
+            | Awaited::Blocks(origin) => *origin,
             Awaited::Produced(produce) => produce.origin,
         }
     }

@@ -13,6 +13,7 @@ mod replica;
 mod retention;
 pub(super) mod spans;
 pub(super) mod state_records;
+mod tier;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,8 +62,11 @@ impl Replicas {
 
     /// The same for one replica, without the records that are deleted and still wait to leave the disk.
     pub fn retained_bytes(&self, id: GroupId) -> Option<u64> {
-        let partition = self.partition(id)?;
-        Some(partition.stored(self.archive.files(id)).map(|span| span.bytes_from(partition.start_offset())).sum())
+        self.bytes_from(id, self.partition(id)?.start_offset())
+    }
+
+    fn bytes_from(&self, id: GroupId, offset: i64) -> Option<u64> {
+        Some(self.partition(id)?.stored(self.archive.files(id)).map(|span| span.bytes_from(offset)).sum())
     }
 
     /// Returns what the readers of partitions have to learn.

@@ -214,8 +214,13 @@ impl Replicas {
             volume::Tick { now, last_index: indexes.last_index, peers, scrub_pause: self.config.retention_check }
         });
         let is_log_full = self.crowds_the_disk();
+        let is_new =
+            |record: &&metadata::PartitionRecord| record.replica_on(self.config.me.node).is_some_and(|it| !it.voter);
+        let rate =
+            self.metadata.partitions.get(&group).filter(is_new).and_then(|record| self.metadata.balancing_rate(record));
         self.with_volume(group, |it| {
             it.replica.is_log_full = is_log_full;
+            it.replica.throttle(rate, now.mono);
             it.replica.tick_image(now.mono);
             tick.map(|tick| it.replica.tick(tick))
         });

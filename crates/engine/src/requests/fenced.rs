@@ -49,6 +49,7 @@ impl Request {
             | Request::TransferLeader { .. }
             | Request::Volume { .. }
             | Request::Mirror { .. }
+            | Request::Tier { .. }
             | Request::StepDown => Request::Fenced { guest, request: Box::new(self) },
             Request::Fenced { .. }
             | Request::ReadLog(_)

@@ -359,6 +359,7 @@ impl NodeCore {
                 self.answer_if_refused(origin, group, taken);
             }
             Request::Mirror { group, request } => self.ask_mirror(origin, group, request),
+            Request::Tier { group, request } => self.ask_tier(origin, group, request),
             Request::Producers { group } => self.list_producers(origin, group),
             Request::ReplicaSizes => self.answer_for_all(origin, &request, Reply::ReplicaSizes(self.replicas.sizes())),
             Request::Quorum => self.answer(origin, self.quorum().map(Reply::Quorum)),

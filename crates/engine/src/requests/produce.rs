@@ -30,6 +30,11 @@ impl NodeCore {
         self.answer_if_refused(origin, group, taken);
     }
 
+    pub(super) fn ask_tier(&mut self, origin: Origin, group: GroupId, request: stream::tier::TierRequest) {
+        let taken = self.with_replicas(|replicas, now| replicas.ask_tier(origin, group, request, now));
+        self.answer_if_refused(origin, group, taken);
+    }
+
     pub(super) fn list_producers(&mut self, origin: Origin, group: GroupId) {
         let producers = self.replicas.active_producers(group).map(Reply::Producers);
         let outcome = producers.ok_or_else(|| self.not_leader(group));

@@ -171,6 +171,9 @@ fn of_topic(metadata: &Metadata, alteration: &Alteration) -> Result<Command, Fai
         TopicError::ConfigFixed { .. } => (ResponseError::PolicyViolation, reason.to_string()),
         _ => (ResponseError::InvalidConfig, reason.to_string()),
     })?;
+    metadata
+        .check_tiering_changes(name, &changes, alteration.replace)
+        .map_err(|refusal| (ResponseError::InvalidConfig, refusal.message))?;
     Ok(Command::ConfigureTopic { name: name.to_owned(), changes, replace: alteration.replace })
 }
 

@@ -138,7 +138,8 @@ fn check(topic: &CreatableTopic, view: &View) -> Result<NewTopic, Failure> {
         topic::check_config(&entry.name, value).map_err(refuse(ResponseError::InvalidConfig))?;
         config.insert(entry.name.to_string(), value.to_string());
     }
-    let config = config.into_iter().collect();
+    let config = Vec::from_iter(config);
+    view.metadata.check_tiering(&config).map_err(|refusal| (ResponseError::InvalidConfig, refusal.message))?;
     Ok(NewTopic { name: name.to_owned(), partitions, replication_factor, assignments, config })
 }
 

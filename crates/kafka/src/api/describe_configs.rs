@@ -124,6 +124,7 @@ fn documentation(setting: &Setting, effect: Option<&Effect>) -> String {
         None if topic::is_for_queries(setting.key) => {
             "Keeps files that make `muster sql` or `muster topic search` faster."
         }
+        None if topic::is_for_tiers(setting.key) => "Controls tiered storage, as in Apache Kafka.",
         None => "Stored with the topic, without any effect.",
     };
     format!("{says} muster accepts {}.", setting.accepted())
@@ -158,7 +159,7 @@ fn of_cluster(call: &Call, metadata: &Metadata) -> Vec<DescribeConfigsResourceRe
         (cluster_settings::NUM_PARTITIONS.key, call.config.default_partitions.to_string()),
         (cluster_settings::REPLICATION_FACTOR.key, ELASTIC_REPLICATION_FACTOR.min(metadata.nodes.len()).to_string()),
     ];
-    let described = cluster_settings::all().map(|setting| {
+    let described = metadata.known_settings().map(|setting| {
         let default = of_node.iter().find(|(key, _)| *key == setting.key).map_or(setting.default, |it| it.1.clone());
         let mut described = config(setting.key, setting.value_type, default.into(), SOURCE_DEFAULT);
         if let Some(value) = metadata.cluster_setting::<String>(setting.key) {

@@ -25,7 +25,7 @@ use kafka_protocol::messages::fetch_response::{
 use kafka_protocol::messages::{BrokerId, FetchRequest, ProducerId};
 use metadata::QuotaKind;
 use stream::topic::WriteRules;
-use stream::{AbortedTransaction, BatchHeader, FetchPlan, Isolation};
+use stream::{AbortedTransaction, BatchHeader, FetchPlan, Isolation, Seek};
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::error;
 
@@ -36,7 +36,7 @@ use crate::dispatch::{Context, Outcome};
 use crate::limits::FETCH_READS_MAX;
 use crate::memory::Lease;
 use crate::topics::{TopicRef, View, partition_of};
-use crate::{PartitionReader, errors};
+use crate::{PartitionReader, errors, read_tier};
 
 /// Since when topics are named by id.
 const TOPIC_IDS_SINCE: i16 = 13;
@@ -48,6 +48,10 @@ const READ_COMMITTED: i8 = 1;
 const MEMORY_SHARE: usize = 2;
 /// After waiting so long for memory, a fetch is answered without records.
 const MEMORY_WAIT: Duration = Duration::from_secs(5);
+/// A fetch waits so long for the store, and then returns the other partitions (Kafka's `remote.fetch.max.wait.ms`).
+pub(crate) const TIER_WAIT: Duration = Duration::from_millis(500);
+/// One fetch reads at most so much from the store.
+const TIER_BYTES_MAX: usize = 16 << 20;
 
 /// One partition of the request.
 #[derive(Clone)]
@@ -254,6 +258,21 @@ impl RequestedPartition {
         }
     }
 
+    /// The store has its own list of aborted transactions.
+    async fn fetch_from_tier(
+        &self,
+        read: impl Future<Output = Result<stream::tier::Block, RequestError>>,
+        until: Instant,
+        offsets: std::ops::Range<i64>,
+    ) -> FetchedPartition {
+        let block = timeout_at(until, read).await.unwrap_or(Ok(Default::default()));
+        let empty = self.fetched(Ok(Vec::new()), offsets);
+        match block {
+            Ok(block) => FetchedPartition { result: Ok(block.batches), aborted: block.aborted, ..empty },
+            Err(error) => FetchedPartition { result: Err(errors::read(error.code)), ..empty },
+        }
+    }
+
     /// Bytes at hand, up to `enough`; `None` if the partition has something to say other than records.
     fn available(&self, enough: usize) -> Option<usize> {
         let (_, reader) = self.source.as_ref().ok()?;
@@ -305,15 +324,20 @@ async fn read(
     asked: &[RequestedPartition],
     budget: Option<usize>,
 ) -> Vec<FetchedPartition> {
-    let (mut min_one, mut budget) = (budget.is_some(), budget.unwrap_or(0));
-    let mut left = budget;
+    let mut left = budget.unwrap_or(0);
+    // The store may not answer, so its reads must not use up the budget of the others.
+    let mut budgets = [left, left.min(TIER_BYTES_MAX)].map(|bytes| (budget.is_some(), bytes));
     let mut planned = Vec::with_capacity(asked.len());
     let mut reads = Vec::new();
+    let tier_until = Instant::now() + TIER_WAIT;
     for one in asked {
+        let is_cold =
+            one.source.as_ref().is_ok_and(|(_, reader)| reader.read().is_offloaded(one.partition.fetch_offset));
+        let (min_one, budget) = &mut budgets[usize::from(is_cold)];
         let (plan, high_watermark, log_start_offset) = match &one.source {
             Err((_, error)) => (Err(*error), -1, -1),
             Ok((_, reader)) => {
-                let plan = one.plan(reader, budget, min_one);
+                let plan = one.plan(reader, *budget, *min_one);
                 let reader = reader.read();
                 (Ok(plan), reader.high_watermark(), reader.log_start_offset())
             }
@@ -321,16 +345,21 @@ async fn read(
         let bytes = match &plan {
             Ok(FetchPlan::Tail(batches)) => size(batches),
             Ok(FetchPlan::ReadLog { bytes, .. }) => *bytes,
+            Ok(FetchPlan::ReadTier { bytes_max, .. }) => (*bytes_max).max(1),
             _ => 0,
         };
-        min_one &= bytes == 0;
-        budget = budget.saturating_sub(bytes);
+        *min_one &= bytes == 0;
+        *budget = budget.saturating_sub(bytes);
         // Most partitions need no disk, and a future for each would cost more than all the rest.
         let at_hand = match (plan, &one.source) {
             (Ok(FetchPlan::Tail(batches)), _) => Some(Ok(batches)),
             (Ok(FetchPlan::Wait), _) => Some(Ok(Vec::new())),
             (Ok(plan), Ok((group, reader))) => {
                 reads.push(async move {
+                    if let FetchPlan::ReadTier { offset, bytes_max } = plan {
+                        let read = read_tier(&*call.broker, *group, reader, Seek::Offset(offset), bytes_max);
+                        return one.fetch_from_tier(read, tier_until, log_start_offset..high_watermark).await;
+                    }
                     one.fetched(
                         read_on(call, connection, one, *group, reader, plan).await,
                         log_start_offset..high_watermark,
@@ -345,7 +374,7 @@ async fn read(
     let mut reads = futures::stream::iter(reads).buffered(FETCH_READS_MAX);
     let mut all = Vec::with_capacity(asked.len());
     let mut first = true;
-    for at_hand in planned {
+    for (at_hand, one) in planned.into_iter().zip(asked) {
         let mut fetched = match at_hand {
             Some(fetched) => fetched,
             None => reads.next().await.expect("its read was planned"),
@@ -358,6 +387,9 @@ async fn read(
                 (*batches, fetched.aborted) = (Vec::new(), Vec::new());
             }
             left = left.saturating_sub(size(batches));
+            if let Ok((_, reader)) = &one.source {
+                reader.count_fetched(size(batches));
+            }
         }
         all.push(fetched);
     }
@@ -415,6 +447,10 @@ pub(super) async fn carry_out(
             let request = Request::ReadLog(ReadLog { group, low, high, bytes_max, seek });
             let reply = call.request(Target::Here, REQUEST_DEADLINE_DEFAULT, request).await;
             from_log(group, reply, from_offset, reader.read().compacted_below())
+        }
+        FetchPlan::ReadTier { offset, bytes_max } => {
+            let read = read_tier(&*call.broker, group, reader, Seek::Offset(offset), bytes_max).await;
+            read.map(|block| block.batches).map_err(|error| errors::read(error.code))
         }
         FetchPlan::Wait => Ok(Vec::new()),
         FetchPlan::OutOfRange => Err(ResponseError::OffsetOutOfRange),

@@ -35,6 +35,9 @@ pub(crate) async fn answer(call: Arc<Call>, request: ListOffsetsRequest) -> List
 
 /// Since when the answer has room for a leader epoch.
 const LEADER_EPOCHS_SINCE: i16 = 4;
+/// The first offset on the leader's disk, and the last one in the store (KIP-1005).
+const EARLIEST_LOCAL: i64 = -4;
+const LATEST_TIERED: i64 = -5;
 
 async fn lookup(
     call: &Call,
@@ -67,10 +70,7 @@ async fn find(
         (-1, _) => ListQuery::Latest,
         (-2, _) => ListQuery::Earliest,
         (-3, 7..) => ListQuery::MaxTimestamp,
-        // The earliest on the leader's own disk: everything is.
-        (-4, 8..) => ListQuery::Earliest,
-        // The latest in tiered storage: there is none.
-        (-5, 9..) => return Ok(FoundOffset::NONE),
+        (EARLIEST_LOCAL, 8..) | (LATEST_TIERED, 9..) => ListQuery::Earliest,
         (0.., _) => ListQuery::Timestamp(partition.timestamp),
         _ => return Err(ResponseError::UnsupportedVersion),
     };
@@ -82,6 +82,18 @@ async fn find(
         OffsetLookupError::UnknownEpoch => ResponseError::UnknownLeaderEpoch,
         OffsetLookupError::Failed(code) => errors::read(code),
     })?;
+    let tiered = call.broker.reader(group).and_then(|reader| {
+        let reader = reader.read();
+        Some((reader.local_start_offset(), *reader.tier()?.pieces.last()?))
+    });
+    match (partition.timestamp, tiered) {
+        (EARLIEST_LOCAL, Some((offset, _))) => return Ok(FoundOffset { offset, ..FoundOffset::NONE }),
+        (LATEST_TIERED, Some((_, last))) => {
+            return Ok(FoundOffset { offset: last.next - 1, timestamp: -1, leader_epoch: last.last_epoch });
+        }
+        (LATEST_TIERED, None) => return Ok(FoundOffset::NONE),
+        _ => {}
+    }
     // Who reads only committed records gets none from here on.
     let stable = call.broker.reader(group).map(|reader| reader.read().last_stable_offset());
     Ok(match stable.filter(|stable| isolation == Isolation::ReadCommitted && found.offset >= *stable) {

@@ -55,10 +55,17 @@ async fn end_offset(
         _ if !(0..=epoch).contains(&asked.leader_epoch) => return Ok(None),
         _ => {}
     }
+    // Consumers of recent records must not need the store.
+    let local_start = reader.read().local_start_offset();
+    let uploaded = reader
+        .read()
+        .tier()
+        .and_then(|tier| Some(tier.pieces.iter().rfind(|it| it.last_epoch <= asked.leader_epoch)?.next));
+    low = uploaded.map_or(low, |next| next.clamp(low, high));
     // The end is usually recent, so the search begins with short steps back, which stay in memory.
     let (mut end, mut step) = (high, 1_i64);
     while low < high {
-        let probe = (high - step).max(low.midpoint(high));
+        let probe = (high - step).max(low.midpoint(high)).max(if high > local_start { local_start } else { low });
         step = step.saturating_mul(4);
         let plan = reader.read().plan_fetch(Isolation::ReadUncommitted, probe, 1, Some(epoch), true);
         let batches = carry_out(call, group, &reader, plan).await?;

@@ -75,6 +75,8 @@ impl Metadata {
             authorities: self.authorities.clone(),
             sso: self.sso.clone(),
             schemas: self.schemas.clone(),
+            tiers: Arc::new(crate::tiers::Tiers { store: self.tiers.store.clone(), ..Default::default() }),
+            predates_balancing: self.predates_balancing,
             // These tables are valid only for these nodes, or only at this moment.
             links: Default::default(),
             partitions: Default::default(),
@@ -141,6 +143,8 @@ impl Metadata {
             acme: _,
             cluster_version: _,
             version_hold: _,
+            tiers: _,
+            predates_balancing: _,
             next: _,
             replica_index: _,
         } = self;
@@ -219,6 +223,8 @@ impl Metadata {
             acme: _,
             cluster_version: _,
             version_hold: _,
+            tiers: _,
+            predates_balancing: _,
             next: _,
             replica_index: _,
         } = self;
@@ -266,6 +272,7 @@ impl Metadata {
             authorities,
             access,
             audit_started,
+            tiers,
             webhooks,
             links: _,
             attachments,
@@ -291,6 +298,7 @@ impl Metadata {
             departed: _,
             cluster_version: _,
             version_hold: _,
+            predates_balancing: _,
             offsets_topic_id: _,
             history_topic_id: _,
             outbox_next: _,
@@ -325,6 +333,10 @@ impl Metadata {
         self.schemas = schemas;
         self.schemas.skip_ids();
         self.secrets = secrets;
+        // Each cluster has a folder of its own in the store.
+        if self.tiers.store.is_none() && self.cluster_version >= base::ClusterVersion::V5 {
+            self.tiers = tiers;
+        }
         self.group_settings.extend(group_settings);
         self.acls = acls;
         self.quotas = quotas;

@@ -94,10 +94,18 @@ pub const VOLUME_REPLICAS: NumberSetting = NumberSetting {
     max: compute::VOLUME_REPLICAS_MAX as u64,
     says: "The replicas of a new volume that names no node and is no cache. With 1, it is local.",
 };
+pub const BALANCE_RATE: NumberSetting = NumberSetting {
+    key: "balance.rate.bytes",
+    default: 32 << 20,
+    min: 64 << 10,
+    max: INT_MAX,
+    says: "The bytes per second that a node may send, and receive, for balancing.",
+};
+pub const BALANCE_ENABLE: &str = "balance.enable";
 pub const AUTO_CREATE_TOPICS: &str = "auto.create.topics.enable";
 pub const LOG_LEVEL: &str = "log.level";
 
-const NUMBERS: [&NumberSetting; 11] = [
+const NUMBERS: [&NumberSetting; 12] = [
     &NUM_PARTITIONS,
     &REPLICATION_FACTOR,
     &OFFSETS_RETENTION_MINUTES,
@@ -109,6 +117,7 @@ const NUMBERS: [&NumberSetting; 11] = [
     &TRANSACTION_TIMEOUT_MAX,
     &TRANSACTIONAL_ID_EXPIRATION,
     &VOLUME_REPLICAS,
+    &BALANCE_RATE,
 ];
 
 /// Kafka's names for the same setting in larger units, each with the milliseconds of its unit.
@@ -126,11 +135,11 @@ pub struct ClusterSetting {
     pub default: String,
     /// What it does, in whole sentences.
     pub says: &'static str,
-    accepts: Accepts,
+    pub(super) accepts: Accepts,
 }
 
 #[derive(Debug)]
-enum Accepts {
+pub(super) enum Accepts {
     AsTopics(&'static Setting),
     Number(u64, u64),
     Choice(&'static [&'static str]),
@@ -169,6 +178,13 @@ pub fn all() -> impl Iterator<Item = ClusterSetting> {
         says: "Whether a topic is created when a Kafka client asks for it. Overrides `--kafka-auto-create-topics`.",
         accepts: Accepts::Choice(&["true", "false"]),
     };
+    let balance = ClusterSetting {
+        key: BALANCE_ENABLE,
+        value_type: ValueType::Boolean,
+        default: "true".to_owned(),
+        says: "Whether replicas and leaders are spread automatically. The default is false in clusters that began with release 0.3 or earlier.",
+        accepts: Accepts::Choice(&["true", "false"]),
+    };
     let log_level = ClusterSetting {
         key: LOG_LEVEL,
         value_type: ValueType::String,
@@ -176,7 +192,7 @@ pub fn all() -> impl Iterator<Item = ClusterSetting> {
         says: "How much every node logs. Overrides the general level in `MUSTER_LOG`.",
         accepts: Accepts::Choice(&["error", "warn", "info", "debug", "trace"]),
     };
-    of_topics.chain([auto_create]).chain(numbers).chain([log_level])
+    of_topics.chain([auto_create]).chain(numbers).chain([balance, log_level])
 }
 
 impl ClusterSetting {

@@ -143,6 +143,9 @@ impl Metadata {
         let groups: Vec<_> = vm.volume_grants().iter().map(|grant| grant.group).collect();
         for group in groups {
             let Some(record) = self.partitions.get_mut(&group) else { continue };
+            if record.balancing().is_some_and(|(it, _)| it.to.first() != Some(&node)) {
+                record.stop_balancing();
+            }
             record.replicas.sort_by_key(|replica| replica.node != node);
             if let Some(volume) =
                 record.volume().and_then(|name| self.volumes.get_mut(name)).filter(|it| it.task.is_none())

@@ -21,7 +21,10 @@ const SECTIONS: &[(&str, &[&str])] = &[
     ("Control access", &["login", "logout", "whoami", "access", "user", "api-token", "acl", "sso", "tls", "audit"]),
     (
         "Operate the cluster",
-        &["node", "token", "cluster", "webhook", "backup", "link", "recover", "log", "replica", "task", "version"],
+        &[
+            "node", "token", "cluster", "webhook", "backup", "link", "tier", "recover", "log", "replica", "task",
+            "version",
+        ],
     ),
     ("Find faults", &["doctor", "top", "ps", "tree", "debug"]),
     ("For programs", &["mcp", "command", "console"]),
@@ -40,6 +43,7 @@ const GROUPS: &[(&str, &str)] = &[
     ("webhook", "Send the cluster's events to other services"),
     ("backup", "Back up the cluster, and restore it or parts of it"),
     ("link", "Copy a Kafka or another muster with the same offsets, and take over from it"),
+    ("tier", "Keep the older records of topics in S3 or a directory"),
     ("command", "Control a command in a VM step by step, as `vm exec` does"),
     ("console", "Read and write a serial console, as `vm console` does"),
     ("topic", "Create, configure, write, read and delete topics"),
@@ -55,7 +59,7 @@ const GROUPS: &[(&str, &str)] = &[
     ("api-token", "Create and revoke tokens for CI, Prometheus and scripts"),
     ("token", "Make join tokens for new nodes"),
     ("sso", "Set up single sign-on, and give groups their roles"),
-    ("cluster", "Change the cluster's settings, and control its version"),
+    ("cluster", "Change the cluster's settings, see its balance, and control its version"),
     ("replica", "Show the replicas of Raft groups"),
     ("tls", "Show, issue and replace certificates"),
     ("task", "Show the tasks inside the nodes"),

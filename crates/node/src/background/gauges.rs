@@ -1,15 +1,19 @@
 //! Reads the host's counters, and measures the files in the data directory.
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
-use base::{ErrorCode, Millis, Mono, VmId};
+use base::{ErrorCode, GroupId, Millis, Mono, VmId};
+use engine::{Reply, Request, Target};
 use ports::{FileUsage, GetFiles, Reading, VmReading};
 use runtime::{Clock, Registry};
 use vmm::Vmm;
+use workers::limits::STATE_ANSWER_WITHIN;
+use workers::ports::ReplicaCounters;
 use workers::{Failure, Result};
 
 use crate::handle::NodeHandle;
@@ -56,6 +60,25 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
 impl workers::ports::Gauges for HostGauges {
     fn history_interval(&self) -> Option<Millis> {
         self.history_interval
+    }
+
+    async fn read_replicas(&self) -> Result<BTreeMap<GroupId, ReplicaCounters>> {
+        let Reply::Status(status) =
+            self.handle.request_within(STATE_ANSWER_WITHIN, Target::Here, Request::Status).await?
+        else {
+            return Err(Failure::new(ErrorCode::Internal, "the node's core sent an unexpected answer"));
+        };
+        let data_dir = self.data_dir.clone();
+        let images = blocking(move || crate::disk::images::sizes(&data_dir)).await?;
+        let counters = |view: &engine::GroupView| {
+            let bytes = view.bytes.or(images.get(&view.group).copied()).unwrap_or(0);
+            let (written_bytes, read_bytes) = match &view.volume {
+                Some(volume) => (volume.written_bytes, 0),
+                None => self.handle.reader(view.group).map(|it| (it.committed_bytes(), it.fetched_bytes()))?,
+            };
+            Some((view.group, ReplicaCounters { bytes, written_bytes, read_bytes }))
+        };
+        Ok(status.groups.iter().filter_map(counters).collect())
     }
 
     async fn read(&self) -> Result<Reading> {

@@ -65,8 +65,9 @@ pub(crate) fn start(host: &VmHost<'_>, vault: &Vault, registry: &runtime::Regist
         volumes: volumes::serve(host.vmm, host.services),
     };
     let alert_delay = ALERT_DELAY.min(config.node_lost_after.unwrap_or(NODE_LOST_AFTER));
-    let Workers { attachments, consoles, images, tasks } =
-        Workers::new(&host.services.context, host.services, &ports, alert_delay);
+    let Workers { attachments, consoles, images, tiers, tasks } =
+        Workers::new(&host.services.context, host.services, &ports, workers::Pace::of_node(alert_delay));
+    host.handle.views.tiers.get_or_init(|| Arc::downgrade(&tiers));
     for (name, task) in tasks {
         tasks::start(host.tree, name, async {
             task.await;

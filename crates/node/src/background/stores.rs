@@ -1,4 +1,4 @@
-//! Opens the directories and buckets that hold backups.
+//! Opens the directories and buckets that hold backups or tiered records.
 
 use std::path::PathBuf;
 

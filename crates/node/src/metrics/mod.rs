@@ -14,6 +14,7 @@ mod jobs;
 mod lag;
 mod links;
 mod process;
+mod storage;
 mod summary;
 mod templates;
 mod turns;
@@ -111,6 +112,7 @@ impl Scraper {
         tables(&mut out, &metadata);
         lag::write(&mut out, lags);
         links::write(&mut out, &link_lags.unwrap_or_default());
+        storage::write(&mut out, &metadata, &self.handle.tiers().map(|it| it.report()).unwrap_or_default());
         alerts::write(&mut out, metadata.alerts.values().map(|record| &record.alert), &certificates);
         backups::write(&mut out, &metadata.backups);
         jobs::write(&mut out, &metadata.jobs.values().collect::<Vec<_>>());
@@ -157,6 +159,7 @@ pub fn every_metric(metadata: &Metadata, task: &TaskSnapshot) -> String {
     alerts::write(&mut out, [&metadata::Alert::default()].into_iter(), &[("file", base::Wall(0), base::Wall(0))]);
     backups::write(&mut out, &metadata.backups);
     links::write(&mut out, &[(String::new(), ports::LinkLag::default())].into());
+    storage::write(&mut out, metadata, &ports::TierReport::default());
     jobs::write_example(&mut out);
     templates::write(&mut out, metadata);
     usage::Usage::example().write(&mut out, 1);

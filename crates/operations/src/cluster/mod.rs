@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::common::command;
 
+mod balance;
 mod configure;
 pub(crate) mod consensus;
 pub(crate) mod declared;
@@ -20,6 +21,7 @@ pub(crate) mod version;
 
 pub(crate) fn operations() -> Vec<rpc::Operation<ports::Ports>> {
     vec![
+        balance::operation(),
         configure::operation(),
         consensus::operation(),
         hold::operation(),

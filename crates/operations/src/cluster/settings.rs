@@ -1,6 +1,6 @@
 //! `cluster.settings`: the settings of the whole cluster.
 
-use metadata::cluster_settings::{self, ClusterSetting};
+use metadata::cluster_settings::ClusterSetting;
 use ports::Ports;
 use rpc::{Call, Column, Example, Method, NoInput, OpError, Operation, human};
 use schemars::JsonSchema;
@@ -44,5 +44,5 @@ async fn run(call: Call<Ports>, _: NoInput) -> Result<Output, OpError> {
         };
         ClusterSettingView { name: setting.key.into(), value, source: source.into(), description: setting.says.into() }
     };
-    Ok(Output { settings: cluster_settings::all().map(view).collect() })
+    Ok(Output { settings: metadata.known_settings().map(view).collect() })
 }

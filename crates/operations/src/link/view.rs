@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use base::{GroupId, Millis};
+use base::Millis;
 use metadata::Metadata;
 use metadata::links::{LinkPhase, LinkRecord};
 use ports::{GetLinkLags, LinkLag, Ports};
@@ -10,7 +10,7 @@ use rpc::Call;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::common::{age_ms, fan_out_deadline, status_of};
+use crate::common::{age_ms, cluster_leader, fan_out_deadline};
 
 /// An older measurement does not show that a link is ready.
 const FRESH: Millis = Millis(5_000);
@@ -45,8 +45,7 @@ pub(super) struct TopicView {
 pub(super) async fn lags(call: &Call<Ports>) -> BTreeMap<String, LinkLag> {
     let deadline = fan_out_deadline(call);
     let ask = async {
-        let status = status_of(call, call.context.core.me(), deadline).await.ok()?;
-        let leader = status.groups.iter().find(|it| it.group == GroupId::META)?.leader?;
+        let leader = cluster_leader(call, deadline).await?;
         call.context.hosts.call(leader, deadline, GetLinkLags).await.ok()
     };
     ask.await.unwrap_or_default()

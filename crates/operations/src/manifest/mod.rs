@@ -16,13 +16,14 @@ use crate::declaration::Kind;
 use crate::{acl, app, cluster, group, job, secret, topic, user, vm, volume};
 
 /// In the order of an exported file.
-const KINDS: [&Kind; 11] = [
+const KINDS: [&Kind; 12] = [
     &cluster::declared::KIND,
     &topic::declared::KIND,
     &group::declared::KIND,
     &volume::declared::KIND,
     &secret::declared::KIND,
     &crate::link::declared::KIND,
+    &crate::tier::declared::KIND,
     &vm::declared::KIND,
     &app::declared::KIND,
     &job::declared::KIND,

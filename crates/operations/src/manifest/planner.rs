@@ -83,7 +83,8 @@ impl Planner<'_> {
     /// What others need comes first. Records and volumes are deleted only after all else has worked.
     fn phase(&self, kind: &Kind, entry: &Value) -> u8 {
         match (kind.noun, entry["state"] == "absent") {
-            ("cluster" | "topic" | "volume" | "secret", false) | ("user", _) => 0,
+            ("topic", false) if entry["config"].get(stream::topic::REMOTE_STORAGE).is_some() => 1,
+            ("cluster" | "tier" | "topic" | "volume" | "secret", false) | ("user", _) => 0,
             ("acl", false) | ("group", _) => 1,
             ("acl" | "vm" | "app" | "job", true) => 2,
             // It may give up a volume that a new VM gets.

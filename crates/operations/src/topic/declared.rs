@@ -148,6 +148,9 @@ fn update(planner: &mut Planner<'_>, change: &mut Change, topic: &TopicRecord, e
 
 /// What the topic has kept so far, and would not keep any longer.
 pub(crate) fn data_loss(before: &[(String, String)], after: &[(String, String)]) -> Option<&'static str> {
+    if stream::topic::Tiering::of(before).is_some() && stream::topic::Tiering::of(after).is_none() {
+        return Some("tiering ends, so the records that are only in the store are deleted");
+    }
     let [old, new] = [before, after].map(Retention::of);
     let shrinks = |old: Option<u64>, new: Option<u64>| new.unwrap_or(u64::MAX) < old.unwrap_or(u64::MAX);
     if shrinks(old.ms, new.ms) || shrinks(old.bytes, new.bytes) {

@@ -79,7 +79,7 @@ pub(crate) struct TopicView {
 /// The amount that a topic or partition keeps. A figure is null if no replica of some partition tells it.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Kept {
-    /// The size of one copy of its record batches, as compressed.
+    /// The size of one copy of its record batches, as compressed. It includes those in tiered storage.
     pub size_bytes: Option<u64>,
     /// Counted by offsets, so it includes the ends of transactions and the records that compaction has removed.
     pub records_kept: Option<i64>,
@@ -111,10 +111,16 @@ impl<'a> Replicas<'a> {
         Replicas(best)
     }
 
+    pub fn of(&self, group: GroupId) -> Option<&'a GroupView> {
+        self.0.get(&group).copied()
+    }
+
     pub fn kept(&self, partitions: &[GroupId]) -> Kept {
         let replicas = || partitions.iter().map(|group| self.0.get(group));
         Kept {
-            size_bytes: replicas().map(|replica| replica?.bytes).sum(),
+            size_bytes: replicas()
+                .map(|replica| replica?.tier.as_ref().map(|it| it.bytes + it.pending_bytes).or(replica?.bytes))
+                .sum(),
             records_kept: replicas().map(|replica| Some(replica?.high_watermark? - replica?.log_start_offset?)).sum(),
         }
     }
@@ -137,7 +143,17 @@ pub(crate) fn view(metadata: &Metadata, topic: &TopicRecord, age_ms: u64) -> Top
 
 /// A sentence for each setting that has no effect, or works differently than in Kafka.
 fn caveats(config: &[(String, String)]) -> Vec<String> {
-    config.iter().filter_map(|(key, value)| Some(format!("{key} {}", stream::topic::caveat(key, value)?))).collect()
+    let frees_nothing =
+        stream::topic::Tiering::of(config).filter(|it| it.local == stream::topic::Retention::of(config));
+    let of_tiers = frees_nothing.map(|_| {
+        "remote.storage.enable frees no disk space without a shorter local.retention.ms or local.retention.bytes"
+            .to_owned()
+    });
+    config
+        .iter()
+        .filter_map(|(key, value)| Some(format!("{key} {}", stream::topic::caveat(key, value)?)))
+        .chain(of_tiers)
+        .collect()
 }
 
 /// Where a partition ends, if one of the [`crate::common::leaders`] has told.
@@ -197,7 +213,7 @@ pub(crate) fn replica_names(metadata: &Metadata, group: GroupId) -> (Vec<String>
 
 /// The names of the nodes that an operator has assigned a partition to.
 fn assigned_names(metadata: &Metadata, group: GroupId) -> Option<Vec<String>> {
-    let assignment = metadata.partitions.get(&group)?.assignment.as_ref()?;
+    let assignment = metadata.partitions.get(&group)?.assignment.as_ref().filter(|it| it.balancing.is_none())?;
     Some(assignment.nodes.iter().map(|node| node_name(metadata, *node)).collect())
 }
 

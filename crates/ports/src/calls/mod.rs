@@ -3,6 +3,7 @@
 
 mod activity;
 mod backup;
+mod balance;
 mod disk;
 mod doctor;
 mod erlang;
@@ -12,6 +13,7 @@ mod load;
 mod node;
 mod query;
 mod reports;
+mod tier;
 mod vm;
 mod volume;
 
@@ -20,6 +22,7 @@ pub use self::backup::{
     BackupAction, BackupOptions, BackupRequest, BackupStep, BackupView, RestoreOptions, Restored, RunBackup,
     StoreAccess,
 };
+pub use self::balance::{BalanceReport, GetBalance, NodeShare};
 pub use self::disk::{DiskItem, DiskItemKind, FileUsage, GetFiles, disk_percent};
 pub use self::doctor::{Examination, Examine, Finding, GetTime, Link, Severity};
 pub use self::erlang::{AskHolder, BeamOutcome, BeamRequest, ProbeCluster, TraceOnHolder, known_nodes};
@@ -32,5 +35,6 @@ pub use self::reports::{
     AccessReport, CertificateReport, GetAccessReport, GetCertificate, GetHealth, GetHostReports, HealthReport,
     HostReports, ServedCertificate,
 };
+pub use self::tier::{GetTierReport, ProbeTierStore, TierReport};
 pub use self::vm::{AwaitEgress, Confinement, GetConfinement, GetVmSamples, HostLimit, SaveVm, VmSample};
 pub use self::volume::{VolumeFile, VolumeFiles, VolumeProgress, VolumeSpace};

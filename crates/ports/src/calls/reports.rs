@@ -154,6 +154,8 @@ pub struct HealthReport {
     #[n(10)]
     #[cbor(default)]
     pub volumes: BTreeMap<GroupId, volume::Status>,
+    #[n(11)]
+    pub tier: Option<crate::TierReport>,
 }
 
 impl HealthReport {

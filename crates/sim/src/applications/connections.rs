@@ -87,7 +87,11 @@ impl World {
                 let request = Request::ReadLog(ReadLog { group, low, high, bytes_max, seek });
                 self.ask_for(Waiting::Batches { client, group, from, answer }, node, request, PATIENCE);
             }
-            FetchPlan::OutOfRange | FetchPlan::NotLeader | FetchPlan::FencedEpoch | FetchPlan::UnknownEpoch => {}
+            FetchPlan::ReadTier { .. }
+            | FetchPlan::OutOfRange
+            | FetchPlan::NotLeader
+            | FetchPlan::FencedEpoch
+            | FetchPlan::UnknownEpoch => {}
         }
     }
 

@@ -53,7 +53,7 @@ pub struct Background {
     /// The workers' requests to cores, by ticket.
     waiting: BTreeMap<u64, Answer>,
     tickets: u64,
-    /// Copies of writes to volumes, by the time at which they arrive once more.
+    /// Copies of writes to volumes and tiers, by the time at which they arrive once more.
     echoes: BTreeMap<Nanos, (GroupId, Request)>,
     finish_by: Option<Nanos>,
 }
@@ -148,7 +148,8 @@ impl World {
             let ticket = self.background.tickets;
             self.background.waiting.insert(ticket, call.answer);
             let timeout = call.deadline.0.saturating_sub(now.0);
-            if let Request::Volume { group, request: volume::Request::Commit(_) } = &call.request
+            if let Request::Volume { group, request: volume::Request::Commit(_) }
+            | Request::Tier { group, request: stream::tier::TierRequest::Add(_) } = &call.request
                 && self.background.outside.fault("late duplicates", 30)
             {
                 self.background
@@ -189,6 +190,10 @@ impl World {
             for group in &topic.partitions {
                 self.checks.partitions.expect_gaps(*group);
             }
+        }
+        // The checker of tiers knows which records may leave the disks.
+        for group in after.topics_in_store().flat_map(|topic| &topic.partitions) {
+            self.checks.partitions.deletion_asked(*group, i64::MAX);
         }
         for group in after.links.values().flat_map(|link| after.mirrors(link)) {
             self.checks.partitions.expect_gaps(group);

@@ -13,8 +13,8 @@ use super::process::ProcessHandle;
 use super::streams::Links;
 use super::twins::{ErlangNodes, Host, StoreFiles};
 use crate::check::background::{
-    Alerts, Backups, Holders, Images, OwnTopics, Webhooks, alerts, apps, images, jobs, own_topics, queue, sleep,
-    volumes,
+    Alerts, Backups, Holders, Images, OwnTopics, Webhooks, alerts, apps, balance, images, jobs, own_topics, queue,
+    sleep, tiers, volumes,
 };
 use crate::time::{Nanos, ms};
 
@@ -39,6 +39,11 @@ pub struct Outside {
     pub hosts: BTreeMap<NodeId, Host>,
     pub source: super::twins::source::Kafka,
     pub store: StoreFiles,
+    /// It is `None` unless the nodes balance.
+    pub balance: Option<balance::Balance>,
+    /// The nodes report their replicas as of this state.
+    pub surveyed: Arc<Metadata>,
+    pub tiered: BTreeMap<GroupId, tiers::TieredLog>,
     pub erlang: ErlangNodes,
     pub last_backup: Option<LastBackup>,
 
@@ -91,6 +96,9 @@ impl Shared {
             hosts: BTreeMap::new(),
             source: Default::default(),
             store: StoreFiles::default(),
+            balance: None,
+            surveyed: Arc::default(),
+            tiered: BTreeMap::new(),
             erlang: ErlangNodes::default(),
             last_backup: None,
             alerts: Alerts::default(),
@@ -199,6 +207,10 @@ impl Outside {
         self.check(sleep::BOUNDED, sleep::check_bounds(before, after));
         self.check(jobs::TICKS, jobs::check_ticks(before, after));
         self.check(jobs::CURRENT, jobs::check_attempts(command, before, after));
+        if let Some(verdict) = self.balance.as_mut().map(|it| it.committed(self.now, command, before, after)) {
+            self.counts.extend((verdict == Ok(true)).then_some("moves of the balancer"));
+            self.check(balance::RULES, verdict.map(drop));
+        }
         self.webhooks.committed(after);
         self.holders.committed(after);
         self.images.committed(after);
@@ -223,6 +235,10 @@ impl Outside {
         let is_staged = !self.state.topics.get(topic).is_some_and(|record| record.partitions.contains(&group));
         if is_staged || super::clients::is_compared(topic) {
             self.backups.published(group, update);
+        } else if topic == tiers::TOPIC {
+            if let Err((invariant, detail)) = self.tiered.entry(group).or_default().published(update) {
+                self.check(invariant, Err(detail));
+            }
         } else if topic == AUDIT_TOPIC {
             for record in self.own_topics.new_records(group, update) {
                 let verdict = self.own_topics.audited(record);

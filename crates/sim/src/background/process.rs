@@ -44,6 +44,7 @@ pub struct ProcessHandle {
     pub audit: Arc<AuditBacklog>,
     pub consoles: tokio::sync::mpsc::Sender<ConsoleLines>,
     pub images: Arc<Images>,
+    pub tiers: Arc<workers::Tiers>,
 }
 
 impl ProcessHandle {
@@ -66,7 +67,15 @@ impl WorkerProcess {
         let context = Context { clock: port.clone(), core: port.clone(), node: port.clone(), random: port.clone() };
         let services = Services::new(context.clone());
         let ports = twins::ports(&port, outside);
-        let workers = Workers::new(&context, &services, &ports, ALERT_DELAY);
+        let balance_interval = outside.with(|outside| outside.balance.is_some()).then_some(Millis(100));
+        let pace = workers::Pace {
+            alert_delay: ALERT_DELAY,
+            balance_interval,
+            tier_interval: Millis(100),
+            tier_block_bytes: 1_000,
+            tier_page_pieces: 3,
+        };
+        let workers = Workers::new(&context, &services, &ports, pace);
         let guests = outside.clone();
         services.answer(move |call| twins::programs::answer(guests.clone(), call));
         let host = outside.clone();
@@ -91,6 +100,7 @@ impl WorkerProcess {
                 audit: ports.audit,
                 consoles: workers.consoles,
                 images: workers.images,
+                tiers: workers.tiers,
             },
             tasks,
         }

@@ -515,6 +515,7 @@ mod tests {
             leader_epoch: leads.then_some(1),
             high_watermark,
             log_start_offset: 0,
+            tier: None,
             committed,
             ..Update::default()
         }

@@ -4,6 +4,7 @@ use base::limits::{LARGE_BATCH_BYTES_MAX, TOPIC_SETTING_BYTES_MAX};
 
 use super::compaction::{CLEANUP_POLICY, COMPACT, DELETE, DELETE_RETENTION_MS, DIRTY_RATIO, LAG_MAX_MS, LAG_MIN_MS};
 use super::throttle::{self, ThrottleSide};
+use super::tiering::{COPY_DISABLE, DELETE_ON_DISABLE, LOCAL_BYTES, LOCAL_MS, REMOTE_STORAGE};
 use super::{
     APPEND_TIME, COMPRESSION_TYPE, MAX_MESSAGE_BYTES, MIN_INSYNC_REPLICAS, QUERY_COLUMNS, QUERY_INDEX, RETENTION_BYTES,
     RETENTION_MS, SEGMENT_BYTES, SEGMENT_MS, TIMESTAMP_AFTER, TIMESTAMP_BEFORE, TIMESTAMP_TYPE, TopicError,
@@ -34,14 +35,12 @@ enum Accepts {
     Choice(&'static [&'static str]),
     /// One or more of these, with commas between them.
     ListOf(&'static [&'static str]),
-    /// Only what muster does anyway, with how that is.
-    Only(&'static str, &'static str),
     /// Throttled replicas.
     Replicas,
     Text,
 }
 
-use Accepts::{Boolean, Choice, Fraction, ListOf, Number, Only, Replicas, Text};
+use Accepts::{Boolean, Choice, Fraction, ListOf, Number, Replicas, Text};
 use ValueType::{Double, Int, List, Long};
 
 /// A setting that topics can have.
@@ -59,7 +58,7 @@ const fn setting(key: &'static str, accepts: Accepts, value_type: ValueType, def
 }
 
 /// Kafka's topic settings (`TopicConfig`, 4.0) and muster's own, with the accepted values. Values that ask for something muster
-/// does not do (tiered storage) are refused rather than ignored. Those that only tune
+/// does not do are refused rather than ignored. Those that only tune
 /// Kafka's internals are accepted and have no effect.
 const SETTINGS: &[Setting] = &[
     setting(CLEANUP_POLICY, ListOf(&[DELETE, COMPACT]), List, DELETE),
@@ -81,8 +80,8 @@ const SETTINGS: &[Setting] = &[
     setting("index.interval.bytes", Number(0, i32::MAX as i64), Int, "4096"),
     setting(ThrottleSide::Leader.replicas_key(), Replicas, List, ""),
     setting(LAG_MAX_MS, Number(1, i64::MAX), Long, "9223372036854775807"),
-    setting("local.retention.bytes", Only("-2", "there is no tiered storage"), Long, "-2"),
-    setting("local.retention.ms", Only("-2", "there is no tiered storage"), Long, "-2"),
+    setting(LOCAL_BYTES, Number(-2, i64::MAX), Long, "-2"),
+    setting(LOCAL_MS, Number(-2, i64::MAX), Long, "-2"),
     setting(MAX_MESSAGE_BYTES, Number(0, i32::MAX as i64), Int, "1048588"),
     setting("message.downconversion.enable", Boolean, ValueType::Boolean, "true"),
     setting("message.format.version", Text, ValueType::String, "3.0-IV1"),
@@ -96,9 +95,9 @@ const SETTINGS: &[Setting] = &[
     setting("preallocate", Boolean, ValueType::Boolean, "false"),
     setting(QUERY_COLUMNS, Boolean, ValueType::Boolean, "false"),
     setting(QUERY_INDEX, Boolean, ValueType::Boolean, "false"),
-    setting("remote.log.copy.disable", Boolean, ValueType::Boolean, "false"),
-    setting("remote.log.delete.on.disable", Boolean, ValueType::Boolean, "false"),
-    setting("remote.storage.enable", Choice(&["false"]), ValueType::Boolean, "false"),
+    setting(COPY_DISABLE, Boolean, ValueType::Boolean, "false"),
+    setting(DELETE_ON_DISABLE, Boolean, ValueType::Boolean, "false"),
+    setting(REMOTE_STORAGE, Boolean, ValueType::Boolean, "false"),
     setting(RETENTION_BYTES, Number(-1, i64::MAX), Long, "-1"),
     setting(RETENTION_MS, Number(-1, i64::MAX), Long, "604800000"),
     setting(SEGMENT_BYTES, Number(14, i32::MAX as i64), Int, "67108864"),
@@ -203,10 +202,8 @@ impl Accepts {
             Number(low, high) => value.parse::<i64>().is_ok_and(|number| (*low..=*high).contains(&number)),
             Fraction => value.parse::<f64>().is_ok_and(|number| (0.0..=1.0).contains(&number)),
             Boolean => ["true", "false"].iter().any(|known| known.eq_ignore_ascii_case(value)),
-            Choice(["false"]) => value.eq_ignore_ascii_case("false"),
             Choice(choices) => choices.contains(&value),
             ListOf(choices) => value.split(',').all(|one| choices.contains(&one.trim())),
-            Only(only, _) => value == *only,
             Replicas => throttle::is_valid(value),
             Text => true,
         }
@@ -226,7 +223,6 @@ impl Setting {
             Choice(choices) => format!("only {}", choices.join(" or ")),
             ListOf(choices) => format!("one or more of {}, separated by commas", choices.join(" and ")),
             Replicas => format!("`*`, or up to {THROTTLED_REPLICAS_BYTES_MAX} bytes of `PARTITION:BROKER,...`"),
-            Only(only, because) => format!("only {only} ({because})"),
             Text => format!("text of up to {TOPIC_SETTING_BYTES_MAX} bytes"),
         }
     }
@@ -271,13 +267,16 @@ pub fn caveat(key: &str, value: &str) -> Option<&'static str> {
         MAX_MESSAGE_BYTES if number > LARGE_BATCH_BYTES_MAX => "counts as 16 MiB, which is the maximum",
         SEGMENT_BYTES if number > 64 << 20 => "counts as 64 MiB, which is the maximum",
         SEGMENT_BYTES if number < 4 << 20 => "counts as 4 MiB for deletion, which is the minimum",
-        _ if throttle::is_throttle(key) || super::is_for_queries(key) || find(key).ok()?.effect().is_some() => {
+        _ if throttle::is_throttle(key)
+            || super::is_for_queries(key)
+            || super::is_for_tiers(key)
+            || find(key).ok()?.effect().is_some() =>
+        {
             return None;
         }
         UNCLEAN_ELECTION => "has no effect: only a replica with every acknowledged record can lead",
         _ if key.starts_with("flush.") => "has no effect: every write is synced before it is acknowledged",
         _ if key.starts_with("compression.") => "has no effect: set the level in the producer",
-        _ if key.starts_with("remote.") || key.starts_with("local.") => "has no effect: there is no tiered storage",
         _ => "has no effect: it is only stored, for Kafka's tools",
     })
 }

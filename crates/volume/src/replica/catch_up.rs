@@ -16,6 +16,7 @@ use crate::{Message, Part, Pull, PullReason, State};
 
 /// A pass syncs after so many bytes, because one large sync would hold up the logs.
 const UNSYNCED_BYTES_MAX: u64 = 16 << 20;
+const THROTTLED_BURST_BYTES: u64 = 4 << 20;
 
 #[derive(Default)]
 pub(super) struct CatchUp {
@@ -23,6 +24,10 @@ pub(super) struct CatchUp {
     passes: u64,
     /// The index of a finished pass that Raft has not taken.
     reached: Option<u64>,
+    /// The bytes that have arrived beyond what the rate allows so far.
+    owed_bytes: u64,
+    /// The time until which the rate has been granted, while there is one.
+    throttled_at: Option<Mono>,
 }
 
 struct Pass {
@@ -100,8 +105,16 @@ impl<C> Replica<C> {
         true
     }
 
+    /// Limits passes to so many bytes per second. It has to be called at each tick.
+    pub fn throttle(&mut self, rate: Option<u64>, now: Mono) {
+        let before = std::mem::replace(&mut self.catch_up.throttled_at, rate.map(|_| now));
+        let granted = rate.zip(before).map_or(u64::MAX, |(rate, before)| rate * now.since(before).0 / 1_000);
+        self.catch_up.owed_bytes = self.catch_up.owed_bytes.saturating_sub(granted);
+    }
+
     pub(super) fn drive_catch_up(&mut self) {
-        let is_paused = self.is_backed_up() || self.queue.failure.is_some();
+        let is_paused =
+            self.catch_up.owed_bytes > THROTTLED_BURST_BYTES || self.is_backed_up() || self.queue.failure.is_some();
         let now = self.queue.now;
         let Some(pass) = self.catch_up.pass.as_mut().filter(|pass| !pass.is_syncing && !is_paused) else { return };
         if pass.unsynced_bytes < UNSYNCED_BYTES_MAX {
@@ -130,6 +143,7 @@ impl<C> Replica<C> {
         pass.arrived += 1;
         pass.unsynced_bytes += data_bytes(&part.runs);
         self.counters.fetched_bytes += data_bytes(&part.runs);
+        self.catch_up.owed_bytes += self.catch_up.throttled_at.map_or(0, |_| data_bytes(&part.runs));
         // Damage is copied as such, and repaired later. Otherwise one lost block would prevent every rebuild.
         self.scrubber.suspects.extend(damaged_blocks(&part.runs).next().map(|_| extent));
         let changed = part.changed.max(pass.through);

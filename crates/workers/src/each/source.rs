@@ -50,7 +50,8 @@ impl Source {
 
     /// The first offset that the partition still has.
     pub async fn log_start(context: &Context, group: GroupId) -> Result<i64> {
-        let read = ReadPartition { group, offset: 0, bytes_max: 1, since: None, wait_ms: None, read_committed: None };
+        let read =
+            ReadPartition { group, offset: i64::MAX, bytes_max: 1, since: None, wait_ms: None, read_committed: None };
         Ok(context.read_partition(ANSWER_WITHIN, read).await?.log_start_offset)
     }
 

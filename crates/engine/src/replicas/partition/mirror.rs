@@ -67,7 +67,7 @@ impl Replicas {
         };
         let index = self.propose_command(group, &command, now).map_err(refusal)?;
         let replica = self.groups.get_mut(&group).expect("it has taken the command");
-        replica.waiters.insert(index, Waiter { term, what: Awaited::Mirror(origin) });
+        replica.waiters.insert(index, Waiter { term, what: Awaited::Applied(origin) });
         if let Some(partition) = replica.partition().filter(|_| promotes) {
             partition.promotion_proposed();
         }

@@ -85,9 +85,9 @@ impl PartitionReplica {
         }
     }
 
-    /// The records below this offset are deleted.
+    /// The records below this offset are deleted from the disk.
     pub fn start_offset(&self) -> i64 {
-        self.state.log_start_offset()
+        self.state.local_start_offset()
     }
 
     /// The last entry that has left the WAL.
@@ -168,7 +168,8 @@ impl PartitionReplica {
         let mut update = std::mem::take(&mut self.update);
         update.leader_epoch = self.state.leading().and_then(|term| self.state.leader_epoch(term));
         update.high_watermark = self.state.next_offset();
-        update.log_start_offset = self.state.log_start_offset();
+        update.log_start_offset = self.state.local_start_offset();
+        update.tier = self.state.tier().cloned();
         update.transactions = self.state.transaction_index();
         update
     }

@@ -8,7 +8,7 @@ use base::{ClusterVersion, ErrorCode, GroupId, Millis, Mono, Now, Wall};
 use metadata::Metadata;
 use multiraft::{Proposal, ProposeError};
 use stream::PartitionCommand;
-use stream::topic::{Compaction, Retention};
+use stream::topic::{Compaction, Retention, Tiering};
 use wire::EntryKind;
 
 use super::PartitionReplica;
@@ -57,12 +57,17 @@ impl Replicas {
         self.partitions.retention.next_by_age.retain(|group, _| self.groups.contains_key(group));
         self.limit_spans();
         self.forget_producers(now);
+        self.drive_tiers(now);
         let led: Vec<_> =
             self.groups.iter().filter(|(group, entry)| entry.active && !self.is_mirror(**group)).collect();
         let mut due = Vec::new();
         let mut undated = Vec::new();
         for (group, entry) in led {
             let Some(entry) = entry.as_partition() else { continue };
+            // The oldest records are in the store then, and the worker that has uploaded them applies the retention.
+            if entry.state.tier().is_some_and(|tier| !tier.pieces.is_empty()) {
+                continue;
+            }
             let Some(config) = self.metadata.partition_config(*group) else { continue };
             let retention = self.partitions.retention.due(*group, Retention::of(&config), now.mono);
             let retention = Retention { ms: retention.ms.filter(|_| self.clocks.confirms(now)), ..retention };
@@ -176,29 +181,35 @@ fn span_time(metadata: &Metadata, group: GroupId) -> Option<u64> {
     let config = &metadata.partition_config(group)?;
     let retention = Retention::of(config);
     let lag = Compaction::of(config).map(|rules| rules.lag_min_ms).filter(|ms| *ms > 0);
-    retention.ms.into_iter().chain(lag).min().map(|ms| retention.segment_ms.min(ms / 8))
+    let local = Tiering::of(config).and_then(|tiering| tiering.local.ms);
+    retention.ms.into_iter().chain(lag).chain(local).min().map(|ms| retention.segment_ms.min(ms / 8))
 }
 
 /// Whether records without a timestamp have come since the partition was last dated, an eighth of the retention ago or more.
-fn needs_date(entry: &PartitionReplica, retention: &Retention, wall: Wall, files: &[archive::ArchiveFile]) -> bool {
+pub(super) fn needs_date(
+    entry: &PartitionReplica,
+    retention: &Retention,
+    wall: Wall,
+    files: &[archive::ArchiveFile],
+) -> bool {
     let Some(ms) = retention.ms else { return false };
     let partition = &entry.state;
     let last = partition.dates().last_key_value();
-    let dated_below = last.map_or(partition.log_start_offset(), |(offset, _)| *offset);
+    let dated_below = last.map_or(partition.local_start_offset(), |(offset, _)| *offset);
     let is_undated = |span: Span| span.max_timestamp < 0 && span.next_offset > span.base_offset.max(dated_below);
     last.is_none_or(|(_, time)| time.abs_diff(wall.0) >= ms / 8)
         && files.iter().map(Span::of).chain(entry.spans.iter().copied()).any(is_undated)
 }
 
 /// Offset of the first record that is retained, if older ones are to go.
-fn first_retained(
+pub(super) fn first_retained(
     entry: &PartitionReplica,
     retention: &Retention,
     wall: Wall,
     files: &[archive::ArchiveFile],
 ) -> Option<i64> {
     let partition = &entry.state;
-    let start = partition.log_start_offset();
+    let start = partition.local_start_offset();
     let spans = || entry.stored(files).filter(|span| span.next_offset > start);
     let mut bytes: u64 = spans().map(|span| span.bytes).sum();
     let mut retained = None;

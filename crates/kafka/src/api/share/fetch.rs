@@ -236,10 +236,13 @@ impl<'a> Fetch<'a> {
             budget = 0;
         }
         let mut undelivered = Exchange::default();
+        // A lock that expired during this wait would count as a delivery.
+        let tier_until = Instant::now() + crate::api::fetch::TIER_WAIT;
         for Offer { partition, .. } in &readable.offers {
             let Some(acquired) = exchanged.acquired.get(partition) else { continue };
             let response = self.response.partitions.entry(*partition).or_default();
-            let verdicts = readable.sources[partition].read(&self.call, acquired, &mut budget, response).await;
+            let verdicts =
+                readable.sources[partition].read(&self.call, acquired, &mut budget, tier_until, response).await;
             if !verdicts.is_empty() {
                 undelivered.acknowledgements.insert(*partition, verdicts);
             }

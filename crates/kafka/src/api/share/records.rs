@@ -9,6 +9,7 @@ use coordinator::share::{Acknowledgement, Pending, Verdict};
 use engine::{ReadLog, Reply, Request, Target};
 use kafka_protocol::ResponseError;
 use stream::{BatchHeader, FetchPlan, Isolation};
+use tokio::time::{Instant, timeout_at};
 
 use super::codec::PartitionResponse;
 use crate::PartitionReader;
@@ -39,6 +40,7 @@ impl Source {
         call: &Call,
         acquired: &[Pending],
         budget: &mut usize,
+        tier_until: Instant,
         response: &mut PartitionResponse,
     ) -> Vec<Acknowledgement> {
         let mut verdicts = Vec::new();
@@ -53,7 +55,7 @@ impl Source {
                     None => {
                         let bytes =
                             ((records.end - offset) as usize * record_bytes + FIRST_READ_BYTES).min(READ_BYTES_MAX);
-                        match self.stretches(call, offset, bytes).await {
+                        match self.stretches(call, offset, bytes, tier_until).await {
                             Ok(read) => stretches = read.into(),
                             Err(error) => response.error = Some(error),
                         }
@@ -87,26 +89,45 @@ impl Source {
     }
 
     /// The log from `offset` on, without holes. The last stretch ends after `offset`.
-    async fn stretches(&self, call: &Call, offset: i64, bytes_max: usize) -> Result<Vec<Stretch>, ResponseError> {
+    async fn stretches(
+        &self,
+        call: &Call,
+        offset: i64,
+        bytes_max: usize,
+        tier_until: Instant,
+    ) -> Result<Vec<Stretch>, ResponseError> {
         let log_start = self.reader.read().log_start_offset();
         if offset < log_start {
             return Ok(vec![Stretch { end: log_start, batch: None }]);
         }
         let plan = self.reader.read().plan_fetch(self.isolation, offset, bytes_max, None, true);
+        let mut aborted_in_store = None;
         let batches = match plan {
+            FetchPlan::ReadTier { offset, bytes_max } => {
+                let read =
+                    crate::read_tier(&*call.broker, self.group, &self.reader, stream::Seek::Offset(offset), bytes_max);
+                let block = timeout_at(tier_until, read)
+                    .await
+                    .ok()
+                    .and_then(Result::ok)
+                    .ok_or(ResponseError::KafkaStorageError)?;
+                aborted_in_store = Some(block.aborted);
+                block.batches
+            }
             FetchPlan::Tail(batches) => batches,
             FetchPlan::ReadLog { low, high, bytes_max, seek, .. } => {
                 let read = Request::ReadLog(ReadLog { group: self.group, low, high, bytes_max, seek });
                 match call.request(Target::Here, REQUEST_DEADLINE_DEFAULT, read).await {
-                    Ok(Reply::Batches { batches, .. }) => batches,
+                    Ok(Reply::Batches { batches, .. }) if !self.reader.read().is_offloaded(offset) => batches,
                     _ => return Err(ResponseError::KafkaStorageError),
                 }
             }
             _ => return Err(ResponseError::NotLeaderOrFollower),
         };
-        let (batches, aborted) = match self.isolation {
-            Isolation::ReadCommitted => self.reader.read().decided(offset, batches),
-            Isolation::ReadUncommitted => (batches, Vec::new()),
+        let (batches, aborted) = match (self.isolation, aborted_in_store) {
+            (Isolation::ReadCommitted, Some(aborted)) => (batches, aborted),
+            (Isolation::ReadCommitted, None) => self.reader.read().decided(offset, batches),
+            (Isolation::ReadUncommitted, _) => (batches, Vec::new()),
         };
         let mut stretches = Vec::new();
         for batch in batches {

@@ -6,6 +6,7 @@ mod alerts;
 mod apps;
 mod attachments;
 mod backups;
+mod balance;
 mod cluster_keys;
 mod history;
 mod images;
@@ -15,6 +16,7 @@ mod own_topics;
 mod queries;
 mod queue;
 mod sleep;
+mod tiers;
 mod topics;
 mod volumes;
 mod webhooks;
@@ -43,6 +45,16 @@ pub fn start(cfg: &crate::SimConfig, outside: &Shared, tasks: &mut Tasks) {
     }
     if cfg.volumes {
         tasks.spawn(volumes::run(client()).boxed());
+        return;
+    }
+    if cfg.balance {
+        outside.lock().balance = Some(Default::default());
+        tasks.spawn(balance::run(client()).boxed());
+    }
+    if cfg.tiers {
+        tasks.spawn(tiers::run(client(), crate::node::cluster_id(cfg.seed)).boxed());
+    }
+    if cfg.balance || cfg.tiers {
         return;
     }
     if cfg.links {

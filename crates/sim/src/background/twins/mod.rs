@@ -34,7 +34,7 @@ pub fn ports(process: &Arc<Port>, outside: &Shared) -> Ports {
         files: host.clone(),
         clients: Arc::default(),
         gates: Arc::default(),
-        gauges: Arc::new(gauges::Gauges(outside.clone())),
+        gauges: Arc::new(gauges::Gauges(outside.clone(), process.me())),
         guests: Arc::new(guests::Guests(outside.clone())),
         receivers: Arc::new(receivers::Receivers(outside.clone())),
         secrets: Arc::new(secrets::Secrets(process.clone())),

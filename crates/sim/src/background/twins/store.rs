@@ -20,9 +20,24 @@ pub struct StoreFiles {
     files: BTreeMap<String, StoredFile>,
     /// A chunk has been altered or lost, so a restore may fail as damaged.
     pub has_rotted: bool,
+    pub is_down: bool,
+    /// These uploads have failed for their senders, and are still on their way.
+    late: Vec<(String, Vec<u8>)>,
 }
 
 impl StoreFiles {
+    pub fn insert(&mut self, path: String, data: Vec<u8>) {
+        self.files.insert(path, StoredFile { data: data.into(), modified_ms: 0 });
+    }
+
+    pub fn deliver_late(&mut self) {
+        std::mem::take(&mut self.late).into_iter().for_each(|(path, data)| self.insert(path, data));
+    }
+
+    pub fn names_in(&self, folder: &str) -> Vec<&str> {
+        self.files.keys().filter_map(|path| path.strip_prefix(folder)?.strip_prefix('/')).collect()
+    }
+
     /// Has the effect on locks of waiting for their lifetime, which is longer than a run.
     pub fn age_locks(&mut self) {
         for (_, lock) in self.files.iter_mut().filter(|(path, _)| path.starts_with("locks/")) {
@@ -50,7 +65,7 @@ impl Bucket {
     async fn request<T>(&self, action: &'static str, effect: impl FnOnce(&mut StoreFiles, i64) -> T) -> Result<T> {
         let failed = || Error::Failed { action, store: NAME.to_owned(), reason: "it does not answer".to_owned() };
         self.0.pause(0, if self.0.fault("slow requests to the store", 5) { 1_000 } else { 3 }).await;
-        if self.0.fault("requests to the store lost", 2) {
+        if self.0.with(|outside| outside.store.is_down) || self.0.fault("requests to the store lost", 2) {
             return Err(failed());
         }
         let answer = self.0.with(|outside| effect(&mut outside.store, (outside.now / 1_000_000) as i64));
@@ -78,14 +93,24 @@ impl Backend for Bucket {
         self.request("read from", move |store, _| store.files.get(path).map(|file| file.data.clone())).boxed()
     }
 
-    fn head<'a>(&'a self, path: &'a str, bytes: u64) -> BoxFuture<'a, Result<Option<Bytes>>> {
-        let head = move |file: &StoredFile| file.data.slice(..file.data.len().min(bytes as usize));
-        self.request("read from", move |store, _| store.files.get(path).map(head)).boxed()
+    fn get_range<'a>(&'a self, path: &'a str, range: std::ops::Range<u64>) -> BoxFuture<'a, Result<Option<Bytes>>> {
+        let part =
+            move |file: &StoredFile| file.data.slice(range.start as usize..file.data.len().min(range.end as usize));
+        self.request("read from", move |store, _| store.files.get(path).map(part)).boxed()
     }
 
     fn put<'a>(&'a self, path: &'a str, bytes: Vec<u8>) -> BoxFuture<'a, Result<()>> {
         if self.0.fault("writes to a full store", 2) {
             return ready(Err(Error::Full(NAME.to_owned()))).boxed();
+        }
+        if path.starts_with(backup::TIERS_FOLDER) && self.0.fault("late uploads", 50) {
+            self.0.lock().store.late.push((path.to_owned(), bytes));
+            return ready(Err(Error::Failed {
+                action: "write to",
+                store: NAME.to_owned(),
+                reason: "it does not answer".to_owned(),
+            }))
+            .boxed();
         }
         if self.0.fault("chunks rotted", 4) {
             self.rot();
@@ -114,7 +139,11 @@ impl Backend for Bucket {
         self.request("list", list).boxed()
     }
 
-    fn make_private(&self) -> BoxFuture<'_, Result<()>> {
+    fn tidy<'a>(&'a self, _: &'a str, _: bool) -> BoxFuture<'a, ()> {
+        ready(()).boxed()
+    }
+
+    fn make_private(&self, _: &'static [&'static str]) -> BoxFuture<'_, Result<()>> {
         ready(Ok(())).boxed()
     }
 

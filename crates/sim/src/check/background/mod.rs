@@ -4,6 +4,7 @@
 pub mod alerts;
 pub mod apps;
 pub mod backups;
+pub mod balance;
 pub mod cluster_keys;
 pub mod holders;
 pub mod images;
@@ -13,6 +14,7 @@ pub mod own_topics;
 pub mod queue;
 pub mod sleep;
 pub mod tables;
+pub mod tiers;
 pub mod volumes;
 pub mod webhooks;
 

@@ -3,7 +3,7 @@
 import os
 import sys
 
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, Producer, ShareConsumer, TopicPartition
 from confluent_kafka.admin import (
     AdminClient,
     NewPartitions,
@@ -50,6 +50,14 @@ def commit(group, topic, offset):
 
 def position(group, topic):
     print(f"at {Consumer(settings | {'group.id': group}).committed([TopicPartition(topic, 0)])[0].offset}.")
+
+
+def share(group, topic, count):
+    consumer = ShareConsumer(settings | {"group.id": group})
+    consumer.subscribe([topic])
+    seen = set()
+    while len(seen) < int(count):
+        seen |= {(it.partition(), it.offset()) for it in consumer.poll(1) if not it.error()}
 
 
 def transact(topic, *endings):

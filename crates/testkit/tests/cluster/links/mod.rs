@@ -16,10 +16,15 @@ dump() { kcat -b $1 -C -q -e -Z -X fetch.wait.max.ms=20 -t $2 -f '%p %o %T %k %h
 same() { for topic; do dump $OLD $topic > old && dump $NEW $topic > new && test -s old && cmp old new || return 1; done; echo alike; }
 "#;
 
-fn shell(folder: &Folder, old: SocketAddr, new: &Node) -> anyhow::Result<Shell> {
+/// The definition of the shell function `client`, which runs `client.py`.
+pub fn client() -> anyhow::Result<String> {
     let python = installed("python")?.join("bin/python");
     let client = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/links/client.py");
-    let prelude = format!("OLD={old}; NEW={}; client() {{ {python:?} {client:?} \"$@\"; }}{FUNCTIONS}", new.kafka);
+    Ok(format!("client() {{ {python:?} {client:?} \"$@\"; }}"))
+}
+
+fn shell(folder: &Folder, old: SocketAddr, new: &Node) -> anyhow::Result<Shell> {
+    let prelude = format!("OLD={old}; NEW={}; {}{FUNCTIONS}", new.kafka, client()?);
     Ok(Shell::new(folder, new).with(&prelude).with_patience(Duration::from_secs(300)))
 }
 

@@ -90,3 +90,32 @@ fn a_standby_survives_its_nodes_and_takes_over_from_a_dead_source() {
         shell.run("dump $NEW orders | cmp - old && client $NEW transact orders commit").map(drop)
     });
 }
+
+#[test]
+#[ignore = "part of make test-long"]
+fn a_tiered_copy_continues_after_a_recovery_and_takes_new_producers() {
+    Folder::scenario("link-recovered", |folder| {
+        let old = source(folder)?;
+        let mut new = Cluster::start(folder, 3)?;
+        let shell = testkit::tiers::shell(folder, &new);
+        let both = super::shell(folder, old.kafka, &new.nodes[0])?;
+        both.run(
+            "client $OLD create orders 1; client $OLD transact orders commit abort commit
+            muster link create old --from $OLD; muster tier configure $PWD/store",
+        )?;
+        wait_voters(&new.nodes[0], "orders", 3)?;
+        shell.run("muster topic configure orders $TIERED")?;
+        shell.soon_says("offloaded orders", "true")?;
+        new.nodes.iter_mut().try_for_each(Node::kill)?;
+        shell.run(&format!("muster recover --data-dir {:?} --yes", new.nodes[0].data_dir))?;
+        new.nodes[0].start(&Start::Up)?;
+        new.nodes[0].wait_ready(LIMIT)?;
+        both.run("client $OLD transact orders abort commit")?;
+        both.soon_says("same orders", "alike")?;
+        both.run("client $OLD trim orders 11")?;
+        both.soon_says("same orders", "alike")?;
+        both.run("muster link promote old; client $NEW transact orders commit")?;
+        shell.soon_says("offloaded orders", "true")?;
+        both.says("dump $NEW orders | wc -l", "30")
+    });
+}

@@ -76,6 +76,11 @@ fn manifests() -> anyhow::Result<()> {
 }
 
 #[test]
+fn tiered_storage() -> anyhow::Result<()> {
+    try_page("tiered_storage", "docs/operate/tiered-storage.md")
+}
+
+#[test]
 fn mirrormaker() -> anyhow::Result<()> {
     try_page("mirrormaker", "docs/guides/mirrormaker.md")
 }

@@ -1,5 +1,6 @@
 //! Replicated volumes.
 
+mod balancing;
 mod blocks;
 mod database;
 mod features;

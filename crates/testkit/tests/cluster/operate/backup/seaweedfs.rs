@@ -1,12 +1,11 @@
 //! A store on a real S3 server: SeaweedFS on loopback.
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use serde_json::json;
-use testkit::{Cluster, Folder, Process, Shell, free_port, tcp_is_closed, wait_until};
+use testkit::{Cluster, Folder, Process, Shell, free_port};
 
 use super::{json, shell};
 use crate::stock_clients::client::installed;
-use crate::support::PATIENCE;
 
 /// Makes the buckets `plain` and `locked`, and writes a temporary key to files.
 const PREPARE: &str = r#"
@@ -22,39 +21,7 @@ for name, value in sts.assume_role(RoleArn="arn:aws:iam::role/backup", RoleSessi
 "#;
 
 fn serve(shell: &Shell, port: u16) -> anyhow::Result<Process> {
-    // The test program is TARGET/PROFILE/deps/cluster-HASH.
-    let weed = std::env::current_exe()?.ancestors().nth(3).context("no target directory")?.join("seaweedfs/bin/weed");
-    ensure!(weed.exists(), "{} is missing: run `scripts/setup --s3`", weed.display());
-    let key = json!({ "accessKey": "MADEUPID", "secretKey": "madeupsecret" });
-    let users = json!({ "identities": [{ "name": "a", "credentials": [key], "actions": ["Admin"] }] });
-    let policy = |statement| json!({ "Version": "2012-10-17", "Statement": [statement] });
-    let all = policy(json!({ "Effect": "Allow", "Action": ["s3:*"], "Resource": ["*"] }));
-    let trust = policy(json!({ "Effect": "Allow", "Action": ["sts:AssumeRole"], "Principal": "*" }));
-    let roles = json!({
-        "sts": { "tokenDuration": "1h", "maxSessionLength": "12h", "issuer": "test", "signingKey": "abcd".repeat(11) },
-        "policies": [{ "name": "all", "document": all }],
-        "roles": [{
-            "roleName": "backup", "roleArn": "arn:aws:iam::role/backup", "attachedPolicies": ["all"], "trustPolicy": trust,
-        }],
-    });
-    let mut start = format!(
-        "mkdir weed; echo '{users}' > users.json; echo '{roles}' > roles.json
-         exec {} server -dir=weed -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false -master.volumeSizeLimitMB=64 \
-         -volume.max=100 -volume.minFreeSpace=0 -filer.localSocket=filer.sock -s3 -s3.localSocket=s3.sock \
-         -s3.config=users.json -s3.iam.config=roles.json -s3.domainName=s3.localhost -s3.port.iceberg=0 \
-         -s3.port={port} -s3.port.grpc={}",
-        weed.display(),
-        free_port()?
-    );
-    for part in ["master", "volume", "filer"] {
-        start += &format!(" -{part}.port={} -{part}.port.grpc={}", free_port()?, free_port()?);
-    }
-    let mut server = shell.start("seaweedfs", &start)?;
-    wait_until(5 * PATIENCE, "SeaweedFS listens", || {
-        server.ensure_running()?;
-        ensure!(!tcp_is_closed(([127, 0, 0, 1], port).into()), "its port is closed");
-        Ok(())
-    })?;
+    let server = testkit::seaweedfs::serve(shell, port)?;
     let python = installed("s3")?.join("bin/python");
     shell
         .run(&format!("AWS_EC2_METADATA_DISABLED=true {} -c '{PREPARE}' http://127.0.0.1:{port}", python.display()))?;
