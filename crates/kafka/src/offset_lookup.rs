@@ -118,7 +118,7 @@ async fn look_into(
     start: i64,
 ) -> Result<FoundOffset, OffsetLookupError> {
     use OffsetLookupError::Failed;
-    // Of archived batches only they themselves know it.
+    // The leader epoch of an archived batch is only in its header.
     let own_epoch = BatchHeader::read(&batch).map_or(-1, |header| header.leader_epoch);
     let leader_epoch = if leader_epoch < 0 { own_epoch } else { leader_epoch };
     let looked = tokio::task::spawn_blocking(move || Reader::look_into(query, &batch)).await;

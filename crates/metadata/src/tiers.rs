@@ -68,9 +68,6 @@ pub enum TierChange {
     /// Their late uploads are removed too.
     #[n(4)]
     Forget(#[n(0)] Vec<GroupId>),
-    /// This partition has objects although its topic is not tiered, as after a recovery.
-    #[n(5)]
-    Found(#[n(0)] GroupId),
 }
 
 impl TopicRecord {
@@ -94,7 +91,7 @@ impl Metadata {
         self.check_transition(false, config)
     }
 
-    /// The same for changes of a topic's settings.
+    /// Checks changes of a topic's settings against the rules of tiering.
     ///
     /// # Errors
     /// The first rule that they break.
@@ -179,7 +176,7 @@ impl Metadata {
         refuse(ErrorCode::FailedPrecondition, reason)
     }
 
-    pub(crate) fn change_tiers(&mut self, context: Context, change: &TierChange) -> Applied {
+    pub(crate) fn change_tiers(&mut self, change: &TierChange) -> Applied {
         let mut tiers = Tiers::clone(&self.tiers);
         match change {
             TierChange::Configure(store) => {
@@ -192,23 +189,6 @@ impl Metadata {
                 self.check_store_unused(*force)?;
                 // The partitions of disabled topics may still have to drop their lists.
                 tiers = Tiers { disabled: tiers.disabled, ..Tiers::default() };
-            }
-            TierChange::Found(group) => {
-                let topic = self.partitions.get(group).and_then(|it| self.topics.get(&it.topic));
-                match topic.filter(|it| !it.is_tiered() && !tiers.disabled.contains_key(&it.name)) {
-                    Some(topic) if topic::is_set(&topic.config, DELETE_ON_DISABLE) => {
-                        _ = tiers.disabled.insert(topic.name.clone(), context.index)
-                    }
-                    Some(topic) => {
-                        return self.configure_topic(
-                            context,
-                            &topic.name.clone(),
-                            &[(REMOTE_STORAGE.into(), Some(true.to_string()))],
-                            false,
-                        );
-                    }
-                    None => {}
-                }
             }
             TierChange::Emptied(topic, index) => tiers.disabled.retain(|name, at| (name, &*at) != (topic, index)),
             TierChange::Purged(groups) => {

@@ -69,7 +69,7 @@ pub(crate) async fn for_each_wanted<K: Ord + Clone, F: Future<Output = ()>>(
     for_each_listed(|old| context.wait_for(move || Some(wanted()).filter(|keys| *keys != old)), work).await;
 }
 
-/// The same with the keys that `next` returns. It gets the present ones.
+/// Runs `work` once for each key that `next` returns, until a later result lacks the key. `next` gets the present keys.
 pub(crate) async fn for_each_listed<K: Ord + Clone, N: Future<Output = BTreeSet<K>>, F: Future<Output = ()>>(
     next: impl Fn(BTreeSet<K>) -> N,
     work: impl Fn(K) -> F,

@@ -49,7 +49,7 @@ const MEMORY_SHARE: usize = 2;
 /// After waiting so long for memory, a fetch is answered without records.
 const MEMORY_WAIT: Duration = Duration::from_secs(5);
 /// A fetch waits so long for the store, and then returns the other partitions (Kafka's `remote.fetch.max.wait.ms`).
-pub(crate) const TIER_WAIT: Duration = Duration::from_millis(500);
+const TIER_WAIT: Duration = Duration::from_millis(500);
 /// One fetch reads at most so much from the store.
 const TIER_BYTES_MAX: usize = 16 << 20;
 

@@ -1,11 +1,11 @@
-//! The same check for the responses that a link gets from its source.
+//! Checks the lengths and counts in the responses that a link gets from its source.
 
 use kafka_protocol::messages::ApiKey;
 
 use super::Shape::{Blob, Fixed, FixedArray, Struct, StructArray, Tagged, Text, TextArray};
 use super::{Field, Walk, always};
 
-/// The metadata of a partition with three replicas has seven.
+/// This allows the metadata of over 250,000 partitions with three replicas.
 const ELEMENTS_MAX: usize = 2_000_000;
 
 const API_VERSIONS: &[Field] = &[always(Fixed(2)), always(FixedArray(6))];

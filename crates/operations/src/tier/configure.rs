@@ -101,7 +101,11 @@ async fn run(call: Call<Ports>, settings: TierSettings) -> Result<TierSettings, 
     };
     let me = call.context.core.me();
     store.id = probe(me, store.clone(), is_unused).await?;
-    let moves = metadata.tiers.store.as_ref().is_some_and(|old| old.location != store.location);
+    let moves = metadata
+        .tiers
+        .store
+        .as_ref()
+        .is_some_and(|old| (&old.location, &old.endpoint) != (&store.location, &store.endpoint));
     if let Some(topic) =
         metadata.topics.values().find(|it| moves && stream::topic::Tiering::of(&it.config).is_some_and(|it| it.uploads))
     {

@@ -52,6 +52,7 @@ pub(super) fn operation() -> Operation<Ports> {
         (Method::Get, "/v1/tier"),
         run,
     )
+    .docs("Sizes are those of one copy. Records that are uploaded and still on the disks count for both.")
     .examples(&[Example { command: "muster tier status", says: "how much is on the disks, and how much in the store" }])
     .reads_state()
     .scope(Scope::EveryNode)

@@ -29,7 +29,7 @@ use crate::{Result, Services};
 const ANSWER_WITHIN: Millis = Millis(3_000);
 /// Moves can begin so often in each interval.
 const STEPS_PER_INTERVAL: u64 = 10;
-/// Plans are one more interval apart for so many groups.
+/// The time between plans grows with the number of groups.
 const GROUPS_PER_INTERVAL: u64 = 4_000;
 
 struct Balancer {

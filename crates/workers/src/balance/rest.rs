@@ -1,4 +1,4 @@
-//! A group rests after a move, so that changing loads do not keep it on its way.
+//! A group rests after a move, so that changing loads do not move it again and again.
 
 use std::collections::BTreeMap;
 

@@ -10,7 +10,7 @@ use base::simulation::{Plant, planted};
 
 /// Differences below this part of the mean count against a move.
 const THRESHOLD: f64 = 0.1;
-/// Smaller means count as these, because such amounts burden no node.
+/// The means are raised to these values, because smaller amounts burden no node.
 const MEANS_MIN: [f64; 3] = [1.0, 64e6, 1e6];
 const TOPIC_WEIGHT: f64 = 2.0;
 
@@ -61,7 +61,7 @@ impl<'a> Scale<'a> {
         self.add(weight, to, 1.0);
     }
 
-    /// It is 1 for each amount that the node has as much of as the mean.
+    /// Adds up the node's amounts, each divided by its mean.
     pub fn burden(&self, node: NodeId) -> f64 {
         self.loads.get(&node).into_iter().flatten().zip(self.means).map(|(load, mean)| load / mean).sum()
     }

@@ -13,7 +13,7 @@ use super::rest::Rests;
 use super::survey::{NodeCounters, Survey};
 use crate::limits::BALANCE_MOVES_MAX;
 
-/// A node takes part once it has answered for so many intervals, and a moved group rests for so many.
+/// A node takes part once it has answered for so many intervals.
 const STEADY_INTERVALS: u64 = 2;
 const REST_INTERVALS: u64 = 30;
 /// Several moves share a node's rate while they need no more seconds than this together.
@@ -95,7 +95,7 @@ impl Schedule {
             return Vec::new();
         }
         let rate = state.cluster_number(&BALANCE_RATE) as f64;
-        // Each node has a share for sending and one for receiving, of which 1 is all.
+        // These are the parts of each node's rate that are taken, for sending and for receiving.
         let mut shares = BTreeMap::<(NodeId, bool), f64>::new();
         let mut claim = |group: GroupId, wanted: &Move, has_begun: bool| {
             let share = (wanted.bytes as f64 / SHARED_SECONDS_MAX + 2.0 * self.survey.load(group).written_peak) / rate;

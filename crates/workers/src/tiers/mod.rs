@@ -31,7 +31,7 @@ use crate::{Context, Failure, Pace, Result, Services};
 const ANSWER_WITHIN: Millis = Millis(10_000);
 /// An upload that was given up can still arrive for so many intervals, which are longer than a request may take.
 const LATE_INTERVALS: u64 = 72;
-/// So many partitions delete objects at once, each so many.
+/// This bounds the partitions that delete objects at once, and the requests of each.
 const REQUESTS_MAX: usize = 8;
 const LOSSES_REPORTED_MAX: usize = 32;
 
@@ -93,7 +93,7 @@ impl Tiers {
         let keepers = for_each_listed(|_| self.next_led(), |(group, term)| Keeper::new(&self, group, term).run());
         race(
             keepers,
-            race(race(self.watch_store(), self.report_strays()), while_leading(&self.context, || self.purge())),
+            race(race(self.watch_store(), self.adopt_strays()), while_leading(&self.context, || self.purge())),
         )
         .await;
     }

@@ -20,9 +20,9 @@ const EXPIRY_WITHIN: u64 = 60;
 const AUDIT_EVERY: u64 = 720;
 const AUDIT_AFTER_FAILURE: u64 = 6;
 
-/// Small uploads wait one more interval for so many objects, so that a slow partition does not gather millions.
+/// The wait of a small upload grows with the partition's objects, so that a slow partition does not gather millions.
 const OBJECTS_PER_INTERVAL: u64 = 200;
-/// An audit has all names in memory, so it takes one more turn for so many objects.
+/// An audit has all names in memory, so a large one takes several turns.
 const OBJECTS_PER_TURN: u64 = 5_000;
 
 /// Looks after one partition for one term.
@@ -85,7 +85,7 @@ impl Keeper {
         }
     }
 
-    /// The list has at most so many.
+    /// Returns an upper bound of the number of objects in the list.
     fn objects(&self, tier: &Tier) -> u64 {
         tier.pieces.iter().map(|piece| (self.tiers.pace.tier_page_pieces as u64).pow(u32::from(piece.level) - 1)).sum()
     }
@@ -174,7 +174,7 @@ impl Keeper {
         }
         let earlier = std::mem::replace(&mut self.collected, tier.clone());
         let has_deletions = tier.start != earlier.start;
-        // Objects may have come and gone that the earlier list lacks.
+        // Only an audit finds objects that were added and deleted since the earlier list.
         if self.audit_at <= tiers.after(0)
             || tier.is_on() != earlier.is_on()
             || has_deletions && tier.start >= earlier.end()

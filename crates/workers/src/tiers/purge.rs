@@ -81,6 +81,12 @@ impl Tiers {
             for &group in &state.topics[name].partitions {
                 let tier = self.status(Target::Leader(group), group).await?.tier;
                 if tier.is_on() {
+                    // A recovery has lost the change that turned tiering on again.
+                    if tier.since >= Some(*index)
+                        && self.context.latest(ANSWER_WITHIN).await?.tiers.disabled.get(name) == Some(index)
+                    {
+                        self.enable(name).await?;
+                    }
                     continue 'topics;
                 }
                 if state.tiers.store.is_some() {
@@ -99,8 +105,16 @@ impl Tiers {
         Ok(())
     }
 
-    /// After a recovery, a partition can have objects of which the cluster's state knows nothing.
-    pub(super) async fn report_strays(&self) {
+    async fn enable(&self, topic: &str) -> Result<()> {
+        let changes = vec![(stream::topic::REMOTE_STORAGE.to_owned(), Some(true.to_string()))];
+        self.context
+            .commit(ANSWER_WITHIN, Command::ConfigureTopic { name: topic.to_owned(), changes, replace: false })
+            .await
+            .map(drop)
+    }
+
+    /// After a recovery, a partition can have objects of which the cluster's state knows nothing. Its topic is tiered again.
+    pub(super) async fn adopt_strays(&self) {
         loop {
             self.context.sleep(self.intervals(STRAYS_INTERVALS)).await;
             let Ok(state) = self.context.latest(ANSWER_WITHIN).await else { continue };
@@ -112,8 +126,8 @@ impl Tiers {
             let stray = status.groups.iter().find(|it| {
                 it.role == "leader" && it.tier.as_ref().is_some_and(|tier| tier.bytes > 0) && !known.contains(&it.group)
             });
-            if let Some(stray) = stray
-                && let Err(failure) = self.change(TierChange::Found(stray.group)).await
+            if let Some(stray) = stray.and_then(|it| state.partitions.get(&it.group))
+                && let Err(failure) = self.enable(&stray.topic).await
             {
                 tracing::warn!(group = %stray.group, reason = failure.message, "a partition has objects, but its topic is not tiered");
             }

@@ -41,7 +41,7 @@ impl Replicas {
         Some(offload.map(PartitionCommand::Tier).into_iter().chain(date).collect())
     }
 
-    /// This node's copy of the settings may be old, so tiering ends only by a change that no earlier leader has seen undone.
+    /// This node's copy of the settings may be old, so tiering ends only by a change that is newer than `Tier::since`.
     fn switch_for_tier(&self, group: GroupId) -> Option<PartitionCommand> {
         let topic = self.metadata.topics.get(&self.metadata.partitions.get(&group)?.topic)?;
         let command = match self.partition(group)?.state.tier() {

@@ -100,7 +100,7 @@ impl Sessions {
 impl Cached {
     fn is_news(&mut self, data: &PartitionData, turns: &mut u64) -> bool {
         let has_records = data.records.as_ref().is_some_and(|records| !records.is_empty());
-        if has_records {
+        if has_records || data.error_code != 0 {
             *turns += 1;
             self.turn = *turns;
         }

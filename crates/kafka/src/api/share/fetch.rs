@@ -29,6 +29,7 @@ use crate::topics::{TopicRef, View};
 
 /// A response takes no further batch once it has this size.
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
+const STORE_WAIT_MAX: Duration = Duration::from_secs(4);
 const WAIT_MS_MAX: u32 = 5_000;
 /// Clients know no error for a coordinator that a partition's leader cannot reach. After this one they try again.
 const UNAVAILABLE: ResponseError = ResponseError::NotLeaderOrFollower;
@@ -144,9 +145,10 @@ impl<'a> Fetch<'a> {
         let view = self.call.view(true);
         let partitions =
             if self.request.records_max > 0 { self.session.state.lock().partitions.clone() } else { BTreeMap::new() };
+        let until = self.store_deadline();
         let mut readable = Readable::default();
         for (key, by_time) in partitions {
-            if let Err(error) = self.offer(&view, key, by_time, &mut readable).await {
+            if let Err(error) = self.offer(&view, key, by_time, until, &mut readable).await {
                 self.response.partitions.entry(key).or_default().error = Some(error);
                 self.session.state.lock().locked.remove(&key);
             }
@@ -157,11 +159,17 @@ impl<'a> Fetch<'a> {
         readable
     }
 
+    /// A lock that expired while the fetch waits for the store of tiered topics would count as a delivery.
+    fn store_deadline(&self) -> Instant {
+        Instant::now() + Duration::from_millis(self.settings.lock_duration.0 / 8).min(STORE_WAIT_MAX)
+    }
+
     async fn offer(
         &self,
         view: &View,
         partition: SharePartition,
         by_time: Option<i64>,
+        until: Instant,
         readable: &mut Readable,
     ) -> Result<(), ResponseError> {
         let topic = view.topic(&TopicRef::Id(partition.topic_id))?;
@@ -185,10 +193,14 @@ impl<'a> Fetch<'a> {
             (StartPosition::Ago(_), Some(offset)) => offset,
             (StartPosition::Ago(age), None) => {
                 let time = (UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64).saturating_sub(age.0);
-                let found =
-                    crate::find_offset(&*self.call.broker, group, ListQuery::Timestamp(time.cast_signed()), None)
-                        .await
-                        .map_err(|_| UNAVAILABLE)?;
+                let search =
+                    crate::find_offset(&*self.call.broker, group, ListQuery::Timestamp(time.cast_signed()), None);
+                let found = if topic.is_tiered() {
+                    timeout_at(until, search).await.map_err(|_| UNAVAILABLE)?
+                } else {
+                    search.await
+                };
+                let found = found.map_err(|_| UNAVAILABLE)?;
                 let offset = if found.offset < 0 { offsets.end } else { found.offset };
                 self.session.state.lock().partitions.insert(partition, Some(offset));
                 offset
@@ -236,8 +248,7 @@ impl<'a> Fetch<'a> {
             budget = 0;
         }
         let mut undelivered = Exchange::default();
-        // A lock that expired during this wait would count as a delivery.
-        let tier_until = Instant::now() + crate::api::fetch::TIER_WAIT;
+        let tier_until = self.store_deadline();
         for Offer { partition, .. } in &readable.offers {
             let Some(acquired) = exchanged.acquired.get(partition) else { continue };
             let response = self.response.partitions.entry(*partition).or_default();
