@@ -282,7 +282,9 @@ def test_a_linked_topic_is_read_through_its_tier(cluster, own_cluster, tmp_path)
     own_cluster.call("link.create", **{"name": "old", "from": cluster.nodes[0].kafka, "topic": ["cold"]})
     own_cluster.call("tier.configure", store=str(tmp_path / "store"))
     wait_until("the topic is linked", lambda: own_cluster.call("link.list")["links"][0]["topics"])
-    own_cluster.call("topic.configure", name="cold", config={"remote.storage.enable": "true", "local.retention.ms": "1"})
+    own_cluster.call(
+        "topic.configure", name="cold", config={"remote.storage.enable": "true", "local.retention.ms": "1"}
+    )
     wait_until("all is offloaded", lambda: own_cluster.call("tier.status")["topics"][0]["offloaded_records"] == 20_000)
     for condition in ["true", "_offset >= 77", "_timestamp > '2020-01-01'"]:
         query = f"select count(*), sum(n) from cold where {condition}"
