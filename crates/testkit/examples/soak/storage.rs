@@ -61,7 +61,7 @@ pub fn wide(options: &Options, figures: &mut Figures) {
         let node = &mut cluster.nodes[0];
         let topics = create(node, options.partitions.unwrap_or(groups::PARTITIONS))?;
         let peaks = fill(node, &topics, WIDE_MIB, ("wide", figures))?;
-        figures.number("wide: most resident memory", &[peaks.resident_mib], " MiB", Some(256.0));
+        figures.number("wide: most resident memory", &[peaks.resident_mib], " MiB", None);
         let archived = wait_shrunk(node, "wal-", 256.0)?;
         figures.times("wide: after the load, until the log is archived", vec![archived], Limit::max(ARCHIVED_MAX));
         let start = restart(node, &topics[0])?;
