@@ -138,12 +138,19 @@ pub fn arguments(spec: &Spec) -> Vec<Arg> {
     for (name, schema) in spec.fields().filter(|(name, _)| !is_positional(spec, name)) {
         let arg = argument(name, schema).long(flag(spec, name)).short(short(name)).required(spec.requires(name));
         let arg = arg.visible_aliases(habits::without_unit(spec, name)).hide(spec.hidden.contains(&name));
+        let arg = if kind(schema) == "boolean" && habits::switches_off(spec) { with_optional_value(arg) } else { arg };
         match local::of(spec, name) {
             Some(how) => all.extend(local::arguments(how, arg)),
             None => all.push(arg),
         }
     }
     all
+}
+
+/// Lets a switch be written `--name=false` too.
+fn with_optional_value(switch: Arg) -> Arg {
+    let switch = switch.action(ArgAction::Set).value_parser(clap::value_parser!(bool)).value_name("BOOL");
+    switch.num_args(0..=1).require_equals(true).default_missing_value("true")
 }
 
 fn is_positional(spec: &Spec, field: &str) -> bool {
@@ -344,6 +351,9 @@ fn field(spec: &Spec, name: &str, schema: &Value, matches: &ArgMatches) -> Resul
     }
     Ok(match (local::of(spec, name), kind(schema)) {
         (Some(how), _) => local::value(how, &texts).map_err(|problem| OpError::field(name, problem.to_string()))?,
+        (None, "boolean") if habits::switches_off(spec) => {
+            matches.try_get_one::<bool>(name).ok().flatten().copied().map(Value::Bool)
+        }
         (None, "boolean") => matches!(matches.try_get_one(name), Ok(Some(true))).then_some(Value::Bool(true)),
         _ if texts.is_empty() => None,
         (None, "integer") => Some(coerce(name, schema, &counted(name, texts))?),
@@ -398,12 +408,22 @@ mod tests {
         keys_only: Option<bool>,
     }
 
+    #[derive(Deserialize, JsonSchema)]
+    #[allow(dead_code)]
+    struct Update {
+        name: String,
+        tls: Option<bool>,
+    }
+
     fn registry() -> Registry<()> {
         let put = |_: Call<()>, _: Put| async { Ok(0) };
         let list = |_: Call<()>, _: List| async { Ok(0) };
+        let update = |_: Call<()>, _: Update| async { Ok(0) };
         Registry::new(vec![
             Operation::new("kv.put", "Set a key", (Method::Put, "/v1/kv/{key}"), put).positional(&["key", "value"]),
             Operation::new("kv.list", "List keys", (Method::Get, "/v1/kv"), list).positional(&["prefix"]),
+            Operation::new("link.update", "Change a link", (Method::Post, "/v1/links/{name}/update"), update)
+                .positional(&["name"]),
         ])
         .unwrap()
     }
@@ -417,6 +437,15 @@ mod tests {
         let matches =
             matches.or_else(|error| with_dashes(&command, &words, error)).map_err(|error| error.to_string())?;
         Ok(wanted(&registry, &matches).unwrap().unwrap().input)
+    }
+
+    #[test]
+    fn an_update_switches_on_and_off_or_keeps_the_setting() {
+        for (words, tls) in [("old", None), ("--tls old", Some(true)), ("old --tls=false", Some(false))] {
+            let update = input(&format!("muster link update {words}")).unwrap();
+            assert_eq!((update["name"].as_str(), update["tls"].as_bool()), (Some("old"), tls), "{words}");
+        }
+        assert!(input("muster link update old --tls=off").unwrap_err().contains("true, false"));
     }
 
     #[test]

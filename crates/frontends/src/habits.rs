@@ -39,6 +39,11 @@ pub(crate) fn repeatable(spec: &Spec) -> Option<&'static str> {
     (REPEATABLE.contains(&verb) && spec.requires(field)).then_some(field)
 }
 
+/// Whether the operation's switches take `=false`. It keeps the settings that are left out, so omitting one turns nothing off.
+pub(crate) fn switches_off(spec: &Spec) -> bool {
+    spec.name == "link.update"
+}
+
 /// `memory` for the field `memory_mib`.
 pub(crate) fn without_unit(spec: &Spec, field: &str) -> Option<String> {
     Measure::of(field)?;

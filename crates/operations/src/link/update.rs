@@ -11,7 +11,7 @@ use crate::common::{command, latest};
 
 pub(super) fn operation() -> Operation<Ports> {
     Operation::new("link.update", "Change the settings of a link", (Method::Post, "/v1/links/{name}/update"), run)
-        .docs("A list replaces the old one, and an empty value removes a text. Only manifests and the API can switch `tls` and `without_acls` off. The source must be reachable. A topic stays linked until it is deleted here.")
+        .docs("A list replaces the old one, an empty value removes a text, and `--tls=false` switches TLS off. The source must be reachable. A topic stays linked until it is deleted here.")
         .examples(&[Example { command: "muster link update old --exclude scratch", says: "leave a topic out" }])
         .changes_state(Permission::Admin, Idempotency::Keyed)
         .audited(&["name", "from"])
