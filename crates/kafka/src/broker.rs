@@ -15,6 +15,10 @@ use tokio::sync::{oneshot, watch};
 
 use crate::{PartitionReader, Security};
 
+fn no_store() -> RequestError {
+    RequestError { code: ErrorCode::Unreachable, message: "this broker has no store".into(), leader: None }
+}
+
 /// A node, as its Kafka listener sees it.
 ///
 /// The listener holds it as a trait object, so that the handlers are compiled once and not in each crate that has a broker.
@@ -61,11 +65,16 @@ pub trait Broker: Send + Sync + 'static {
         _seek: Seek,
         _bytes_max: usize,
     ) -> BoxFuture<'_, Result<Block, RequestError>> {
-        Box::pin(std::future::ready(Err(RequestError {
-            code: ErrorCode::Unreachable,
-            message: "this broker has no store".into(),
-            leader: None,
-        })))
+        Box::pin(std::future::ready(Err(no_store())))
+    }
+
+    /// The greatest timestamp of the store's batches that are not deleted.
+    fn max_timestamp_in_tier(
+        &self,
+        _group: GroupId,
+        _tier: Arc<Tier>,
+    ) -> BoxFuture<'_, Result<Option<i64>, RequestError>> {
+        Box::pin(std::future::ready(Err(no_store())))
     }
 
     /// TLS, passwords, tokens and the audit trail.

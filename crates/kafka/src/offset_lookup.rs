@@ -5,12 +5,13 @@ use std::time::Duration;
 use base::limits::REQUEST_DEADLINE_DEFAULT;
 use base::{ErrorCode, GroupId};
 use bytes::Bytes;
-use engine::{ReadLog, Reply, Request, Target};
+use engine::{ReadLog, Reply, Request, RequestError, Target};
 use stream::{BatchHeader, ListOffset, ListQuery, Reader, Seek};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::limits::TIME_LOOKUPS_MAX;
+use crate::tier_reads::max_timestamp_in_tier;
 use crate::{Broker, PartitionReader, read_tier};
 
 /// Batches that are looked into are in memory, and unpacked: of the whole process, no more than these at a time.
@@ -57,14 +58,18 @@ pub async fn find_offset(
         let reader = reader.read();
         (reader.offloaded_max_timestamp(), reader.log_start_offset())
     };
+    let failed = |error: RequestError| OffsetLookupError::Failed(error.code);
     let time = match (query, offloaded) {
         (ListQuery::Timestamp(time), Some(greatest)) if greatest >= time => time,
-        (ListQuery::MaxTimestamp, Some(greatest)) if greatest >= local.timestamp => greatest,
+        (ListQuery::MaxTimestamp, Some(greatest)) if greatest >= local.timestamp => {
+            match max_timestamp_in_tier(broker, group, &reader, start).await.map_err(failed)? {
+                Some(retained) if retained >= local.timestamp => retained,
+                _ => return Ok(local),
+            }
+        }
         _ => return Ok(local),
     };
-    let block = read_tier(broker, group, &reader, Seek::Timestamp(time, start), 0)
-        .await
-        .map_err(|error| OffsetLookupError::Failed(error.code))?;
+    let block = read_tier(broker, group, &reader, Seek::Timestamp(time, start), 0).await.map_err(failed)?;
     let Some(batch) = block.batches.into_iter().next() else { return Ok(local) };
     let _turn = take_turn().await?;
     look_into(query, batch, -1, start).await

@@ -20,6 +20,10 @@ pub(crate) const READ_BYTES: u32 = 1 << 20;
 /// Between two looks at a console whose leader is another node.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(250);
 
+fn no_tiers() -> workers::Failure {
+    workers::Failure::new(ErrorCode::ShuttingDown, "this node is starting or stopping")
+}
+
 impl kafka::Broker for NodeHandle {
     fn read_tier(
         &self,
@@ -28,12 +32,15 @@ impl kafka::Broker for NodeHandle {
         seek: ::stream::Seek,
         bytes_max: usize,
     ) -> BoxFuture<'_, Result<::stream::tier::Block, RequestError>> {
-        Box::pin(async move {
-            let tiers = self
-                .tiers()
-                .ok_or_else(|| workers::Failure::new(ErrorCode::ShuttingDown, "this node is starting or stopping"))?;
-            Ok(tiers.read(group, &tier, seek, bytes_max).await?)
-        })
+        Box::pin(async move { Ok(self.tiers().ok_or_else(no_tiers)?.read(group, &tier, seek, bytes_max).await?) })
+    }
+
+    fn max_timestamp_in_tier(
+        &self,
+        group: GroupId,
+        tier: Arc<::stream::tier::Tier>,
+    ) -> BoxFuture<'_, Result<Option<i64>, RequestError>> {
+        Box::pin(async move { Ok(self.tiers().ok_or_else(no_tiers)?.max_timestamp(group, &tier).await?) })
     }
 
     fn congestion(&self, group: GroupId) -> Option<tokio::sync::futures::Notified<'_>> {

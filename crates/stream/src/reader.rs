@@ -275,7 +275,7 @@ impl Reader {
         offset < self.local_start && self.tier.as_ref().is_some_and(|tier| (tier.start..tier.end()).contains(&offset))
     }
 
-    /// The greatest timestamp of the objects that have such offsets.
+    /// The greatest timestamp of the objects that have such offsets. It may be that of a deleted record.
     #[must_use]
     pub fn offloaded_max_timestamp(&self) -> Option<i64> {
         let tier = self.tier.as_ref().filter(|tier| tier.start < self.local_start)?;

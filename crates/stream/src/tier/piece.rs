@@ -139,6 +139,13 @@ pub struct Block {
 }
 
 impl Block {
+    /// The greatest timestamp of the batches that have records at or after `offset`.
+    #[must_use]
+    pub fn max_timestamp_from(&self, offset: i64) -> Option<i64> {
+        let headers = self.batches.iter().filter_map(|batch| BatchHeader::read(batch).ok());
+        headers.filter(|it| it.last_offset() >= offset).map(|it| it.max_timestamp).max()
+    }
+
     /// The sought batch, and further ones up to `bytes_max`.
     #[must_use]
     pub fn part(&self, seek: Seek, bytes_max: usize) -> Option<Block> {

@@ -21,6 +21,10 @@ const ROOM_PAUSE: Millis = Millis(10);
 /// A request that hangs gives up its room in the cache after this time.
 const DOWNLOAD_WITHIN: Millis = Millis(60_000);
 
+fn for_readers(failure: Failure) -> Failure {
+    if failure.code == ErrorCode::Corrupt { failure } else { Failure { code: ErrorCode::Unreachable, ..failure } }
+}
+
 impl Tiers {
     /// The sought batch, and further ones up to `bytes_max`. There are none if no record is as late as a sought time.
     ///
@@ -32,9 +36,7 @@ impl Tiers {
             if !piece.may_hold(seek) {
                 continue;
             }
-            let content = self.load(group, piece).await.map_err(|it| {
-                if it.code == ErrorCode::Corrupt { it } else { Failure { code: ErrorCode::Unreachable, ..it } }
-            })?;
+            let content = self.load(group, piece).await.map_err(for_readers)?;
             open.extend(content.list.iter().rev());
             if let Some(part) = content.block.part(seek, bytes_max) {
                 // Look-ups want only one batch.
@@ -45,6 +47,25 @@ impl Tiers {
             }
         }
         Ok(Block::default())
+    }
+
+    /// The greatest timestamp of the retained batches. The piece in which the log starts also sums up deleted ones, so it is
+    /// read if it claims a greater timestamp than the others.
+    ///
+    /// # Errors
+    /// As [`Tiers::read`].
+    pub async fn max_timestamp(self: &Arc<Self>, group: GroupId, tier: &Tier) -> Result<Option<i64>> {
+        let mut greatest = None;
+        let mut list = tier.pieces.clone();
+        loop {
+            let whole = list.iter().filter(|it| it.base >= tier.start);
+            greatest = greatest.max(whole.map(|it| it.max_timestamp).max());
+            let cut = list.iter().find(|it| it.base < tier.start && tier.start < it.next);
+            let Some(&cut) = cut.filter(|it| Some(it.max_timestamp) > greatest) else { return Ok(greatest) };
+            let content = self.load(group, cut).await.map_err(for_readers)?;
+            greatest = greatest.max(content.block.max_timestamp_from(tier.start));
+            list.clone_from(&content.list);
+        }
     }
 
     /// `open` has the next piece last.
