@@ -1,18 +1,21 @@
 //! Writes the records that a share group has given up to its dead-letter topic, with the headers of KIP-1191.
 //!
-//! A record is finished only after its letter is stored. A failure in between writes the letter twice.
+//! A record is finished only after its letter is stored. A failure in between writes the letter twice. A record that the
+//! store of tiered topics has lost gets a letter without a copy, because its partition would otherwise stop for good.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::limits::LARGE_BATCH_BYTES_MAX;
 use base::{ErrorCode, GroupId, Millis, Wall};
+use bytes::Bytes;
 use coordinator::GroupsReply;
 use coordinator::share::{
     Acknowledgement, DEAD_LETTER_TOPIC, DeadCause, Exchange, Pending, ShareCall, SharePartition, ShareReply, Verdict,
 };
-use engine::{ReadPartition, Reply, Request};
+use engine::{ReadPartition, Reply, Request, Target};
 use metadata::CoordinatorKind;
 use stream::record::{decode_batch, encode_batch_within};
+use stream::tier::TierRequest;
 use stream::{BatchHeader, Record};
 
 use crate::limits::STATE_ANSWER_WITHIN;
@@ -79,19 +82,51 @@ impl Writer<'_> {
         else {
             return Err(Failure::unexpected_reply());
         };
+        // A partition that cannot be read does not hold up the others.
+        let mut outcome = Ok(());
         for (partition, progress) in partitions {
-            for mut records in progress.pending {
-                while records.first < records.end {
-                    let end = self.write(&progress.topic, partition, records).await?;
-                    let acknowledgements =
-                        [(partition, vec![Acknowledgement { first: records.first, end, verdict: Verdict::Archive }])]
-                            .into();
-                    self.ask(ShareCall::Exchange(Exchange { acknowledgements, ..Exchange::default() })).await?;
-                    records.first = end;
-                }
+            outcome = outcome.and(self.write_partition(&progress.topic, partition, progress.pending).await);
+        }
+        outcome
+    }
+
+    async fn write_partition(
+        &self,
+        topic: &str,
+        partition: SharePartition,
+        pending: impl IntoIterator<Item = Pending>,
+    ) -> Result<()> {
+        for mut records in pending {
+            while records.first < records.end {
+                let end = self.write(topic, partition, records).await?;
+                let acknowledgements =
+                    [(partition, vec![Acknowledgement { first: records.first, end, verdict: Verdict::Archive }])]
+                        .into();
+                self.ask(ShareCall::Exchange(Exchange { acknowledgements, ..Exchange::default() })).await?;
+                records.first = end;
             }
         }
         Ok(())
+    }
+
+    /// The batch with this offset. It is `corrupt` only if the store has lost it, because damage on a disk gets repaired.
+    async fn read(&self, group: GroupId, offset: i64) -> Result<Option<Bytes>> {
+        let read = ReadPartition { group, offset, bytes_max: 1, since: None, wait_ms: None, read_committed: None };
+        match self.context.read_partition(STATE_ANSWER_WITHIN, read).await {
+            Err(failure) if failure.code == ErrorCode::Corrupt && !self.is_uploaded(group, offset).await => {
+                Err(Failure { code: ErrorCode::Busy, ..failure })
+            }
+            read => Ok(read?.batches.into_iter().next()),
+        }
+    }
+
+    async fn is_uploaded(&self, group: GroupId, offset: i64) -> bool {
+        if self.context.metadata().tiers.store.is_none() {
+            return false;
+        }
+        let request = Request::Tier { group, request: TierRequest::Status };
+        let reply = self.context.request(STATE_ANSWER_WITHIN, Target::Leader(group), request).await;
+        matches!(reply, Ok(Reply::Tier(status)) if offset < status.tier.end())
     }
 
     fn partition_of(&self, topic: &str, index: i32) -> Result<GroupId> {
@@ -107,25 +142,25 @@ impl Writer<'_> {
         let Some(destination) = settings.dead_letter_topic.filter(|name| name != topic) else { return Ok(records.end) };
         let mut originals = BTreeMap::new();
         let mut end = records.end;
+        let mut cause =
+            if records.dead == Some(DeadCause::Rejected) { "rejected by a consumer" } else { "delivered too often" }
+                .to_owned();
         if settings.copies_dead_letters {
-            let group = self.partition_of(topic, partition.index)?;
-            let read = ReadPartition {
-                group,
-                offset: records.first,
-                bytes_max: 1,
-                since: None,
-                wait_ms: None,
-                read_committed: None,
-            };
-            let read = self.context.read_partition(STATE_ANSWER_WITHIN, read).await?;
-            if let Some(batch) = read.batches.first() {
-                end = (BatchHeader::parse(batch)?.last_offset() + 1).clamp(records.first + 1, end);
-                // A record that cannot be decoded, or is deleted by now, still gets its letter.
-                originals.extend(decode_batch(batch).unwrap_or_default());
+            match self.read(self.partition_of(topic, partition.index)?, records.first).await {
+                Ok(Some(batch)) => {
+                    end = (BatchHeader::parse(&batch)?.last_offset() + 1).clamp(records.first + 1, end);
+                    // A record that cannot be decoded, or is deleted by now, still gets its letter.
+                    originals.extend(decode_batch(&batch).unwrap_or_default());
+                }
+                Ok(None) => {}
+                Err(failure) if failure.code == ErrorCode::Corrupt => {
+                    // The next record may be in another object.
+                    end = records.first + 1;
+                    cause = format!("{cause}; not copied, because {}", failure.message);
+                }
+                Err(failure) => return Err(failure),
             }
         }
-        let cause =
-            if records.dead == Some(DeadCause::Rejected) { "rejected by a consumer" } else { "delivered too often" };
         let mut letters = Vec::new();
         let mut bytes = 0;
         for offset in records.first..end {
@@ -135,7 +170,7 @@ impl Writer<'_> {
                 ("offset", offset.to_string()),
                 ("group", self.name.clone()),
                 ("delivery.count", records.deliveries.to_string()),
-                ("message", cause.to_owned()),
+                ("message", cause.clone()),
             ];
             let letter =
                 letter(originals.remove(&offset).unwrap_or_default(), "__dlq.errors", notes, self.context.now().wall);
