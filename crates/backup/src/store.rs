@@ -11,7 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::TryStreamExt;
 use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use object_store::path::Path;
 
 pub use self::s3::S3Options;
@@ -78,7 +80,11 @@ pub trait Backend: Send + Sync {
     /// Writes a file whole or not at all. It is durable on return.
     fn put<'a>(&'a self, path: &'a str, bytes: Vec<u8>) -> BoxFuture<'a, Result<()>>;
     fn delete<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<()>>;
-    fn list<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Vec<Entry>>>;
+    /// The files of a folder in any order, without having them all in memory.
+    fn scan<'a>(&'a self, folder: &'a str) -> BoxStream<'a, Result<Entry>>;
+    fn list<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Vec<Entry>>> {
+        Box::pin(self.scan(folder).try_collect())
+    }
     /// Keeps other users of the host out of a new store, whatever the mode of its directory.
     fn make_private(&self, folders: &'static [&'static str]) -> BoxFuture<'_, Result<()>>;
     /// Removes half-written files that were last changed before this time of the store's clock.

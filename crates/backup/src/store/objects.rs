@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::local::LocalFileSystem;
@@ -123,21 +124,19 @@ impl Backend for Objects {
             .boxed()
     }
 
-    fn list<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Vec<Entry>>> {
+    fn scan<'a>(&'a self, folder: &'a str) -> BoxStream<'a, Result<Entry>> {
         let entry = |meta: object_store::ObjectMeta| Entry {
             name: meta.location.filename().unwrap_or_default().to_owned(),
             path: meta.location.into(),
             bytes: meta.size,
             modified_ms: meta.last_modified.timestamp_millis(),
         };
-        Box::pin(async move {
-            let mut listed = self.objects.list(Some(&Path::from(folder))).map_ok(entry);
-            let mut all = Vec::new();
-            while let Some(entry) = self.request("list", listed.next().map(Option::transpose)).await? {
-                all.push(entry);
-            }
-            Ok(all)
+        let listed = self.objects.list(Some(&Path::from(folder))).map_ok(entry).boxed();
+        futures::stream::try_unfold(listed, move |mut listed| async move {
+            let entry = self.request("list", listed.next().map(Option::transpose)).await?;
+            Ok(entry.map(|entry| (entry, listed)))
         })
+        .boxed()
     }
 
     fn make_private(&self, folders: &'static [&'static str]) -> BoxFuture<'_, Result<()>> {

@@ -1,73 +1,117 @@
 //! Deletes the objects that a partition's list no longer has or never had, and notices those that the store lacks.
-
-use std::collections::BTreeMap;
+//!
+//! A partition can have millions of objects, so neither its list nor its folder is ever in memory as a whole.
 
 use base::GroupId;
 use base::simulation::{Plant, planted};
 use futures::{StreamExt, TryStreamExt};
 use stream::tier::{ObjectName, Piece, Tier, TierStatus};
 
+use super::inventory::Inventory;
 use super::store::failure;
 use super::{REQUESTS_MAX, Tiers};
 use crate::Result;
 
-impl Tiers {
-    /// The listed objects and pages that begin below an offset. The second result has the pages that are lost.
-    async fn listed(
-        &self,
-        group: GroupId,
-        tier: &Tier,
-        below: i64,
-    ) -> Result<(BTreeMap<ObjectName, Piece>, Vec<Piece>)> {
-        let (mut open, mut all, mut lost) = (tier.pieces.clone(), BTreeMap::new(), Vec::new());
-        while let Some(piece) = open.pop() {
-            if piece.next <= tier.start || piece.base >= below {
-                continue;
-            }
-            all.insert(piece.object, piece);
-            if piece.is_page() {
-                match self.download(group, piece).await {
-                    Err(failure) if failure.code == base::ErrorCode::Corrupt => lost.push(piece),
-                    page => open.extend(page?.list),
-                }
-            }
-        }
-        Ok((all, lost))
+/// So many names are gathered before their objects are deleted.
+const DELETIONS_MAX: usize = 1_000;
+
+/// Goes through the retained objects and pages of a list that begin below an offset, from the last to the first.
+struct Walk<'a> {
+    tiers: &'a Tiers,
+    group: GroupId,
+    start: i64,
+    below: i64,
+    open: Vec<Piece>,
+    lost_pages: Vec<Piece>,
+}
+
+impl<'a> Walk<'a> {
+    fn new(tiers: &'a Tiers, group: GroupId, tier: &Tier, below: i64) -> Walk<'a> {
+        Walk { tiers, group, start: tier.start, below, open: tier.pieces.clone(), lost_pages: Vec::new() }
     }
 
+    /// A page has been read when it is returned, so the caller may delete it.
+    async fn next_piece(&mut self) -> Result<Option<Piece>> {
+        while let Some(piece) = self.open.pop() {
+            if piece.next <= self.start || piece.base >= self.below {
+                continue;
+            }
+            if piece.is_page() {
+                match self.tiers.download(self.group, piece).await {
+                    Err(failure) if failure.code == base::ErrorCode::Corrupt => self.lost_pages.push(piece),
+                    page => self.open.extend(page?.list),
+                }
+            }
+            return Ok(Some(piece));
+        }
+        Ok(None)
+    }
+}
+
+impl Tiers {
     /// Deletes the objects of an earlier list whose records are all below `start`, without listing the folder.
     pub(super) async fn delete_expired(&self, group: GroupId, earlier: &Tier, start: i64) -> Result<()> {
-        let (listed, _) = self.listed(group, earlier, start).await?;
-        self.delete(listed.keys().filter(|it| it.next <= start).map(|it| self.path(group, it)).collect()).await
+        let mut walk = Walk::new(self, group, earlier, start);
+        let mut expired = Vec::new();
+        while let Some(piece) = walk.next_piece().await? {
+            if piece.next <= start {
+                self.delete_soon(&mut expired, self.path(group, &piece.object)).await?;
+            }
+        }
+        expired.sort();
+        self.delete(expired).await
     }
 
     /// Compares the partition's folder with its list.
     pub(super) async fn audit(&self, group: GroupId, status: &TierStatus) -> Result<()> {
         let (files, folder) = (self.files().await?, self.folder(group));
-        let (mut missing, lost_pages) = self.listed(group, &status.tier, i64::MAX).await?;
+        let mut walk = Walk::new(self, group, &status.tier, i64::MAX);
+        let mut inventory = Inventory::default();
+        while let Some(piece) = walk.next_piece().await? {
+            inventory.expect(&piece);
+        }
         let mut orphans = Vec::new();
-        for entry in files.backend().list(&folder).await.map_err(failure)? {
+        let mut entries = files.backend().scan(&folder);
+        while let Some(entry) = entries.try_next().await.map_err(failure)? {
             let Some(object) = ObjectName::parse(&entry.name).filter(|it| self.path(group, it) == entry.path) else {
                 continue;
             };
-            let is_deleted = object.next <= status.tier.start;
-            match missing.get(&object) {
-                Some(piece) if entry.bytes == piece.position + piece.length => _ = missing.remove(&object),
-                Some(_) => {}
-                None if !is_deleted
-                    && (planted(Plant::TierKeepsOrphans)
-                        || lost_pages.iter().any(|page| (page.base..page.next).contains(&object.base))) => {}
-                None => {
-                    orphans.extend(status.tier.rules_out(&object, status.term, self.recovery()).then_some(entry.path))
-                }
+            if inventory.check_off(&object, entry.bytes) {
+                continue;
+            }
+            let may_be_listed = object.next > status.tier.start
+                && (planted(Plant::TierKeepsOrphans)
+                    || walk.lost_pages.iter().any(|page| (page.base..page.next).contains(&object.base)));
+            if !may_be_listed && status.tier.rules_out(&object, status.term, self.recovery()) {
+                self.delete_soon(&mut orphans, entry.path).await?;
             }
         }
-        if let Some((_, piece)) = missing.pop_first() {
+        if let Some(piece) = self.first_missing(group, &status.tier, &inventory).await? {
             files.check().await.map_err(failure)?;
             self.note_loss(group, piece);
         }
         files.backend().tidy(&folder, false).await;
         self.delete(orphans).await
+    }
+
+    async fn first_missing(&self, group: GroupId, tier: &Tier, inventory: &Inventory) -> Result<Option<Piece>> {
+        if inventory.is_complete() {
+            return Ok(None);
+        }
+        let mut walk = Walk::new(self, group, tier, i64::MAX);
+        let mut first = None;
+        while let Some(piece) = walk.next_piece().await? {
+            if inventory.lacks(&piece.object) {
+                first = Some(piece);
+            }
+        }
+        Ok(first)
+    }
+
+    /// Adds a path to `gathered`, and deletes those objects if they are many. The caller deletes the rest.
+    pub(super) async fn delete_soon(&self, gathered: &mut Vec<String>, path: String) -> Result<()> {
+        gathered.push(path);
+        if gathered.len() < DELETIONS_MAX { Ok(()) } else { self.delete(std::mem::take(gathered)).await }
     }
 
     pub(super) async fn delete(&self, paths: Vec<String>) -> Result<()> {

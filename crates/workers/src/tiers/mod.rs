@@ -3,6 +3,7 @@
 
 mod cache;
 mod collect;
+mod inventory;
 mod partition;
 mod purge;
 mod read;

@@ -22,8 +22,6 @@ const AUDIT_AFTER_FAILURE: u64 = 6;
 
 /// The wait of a small upload grows with the partition's objects, so that a slow partition does not gather millions.
 const OBJECTS_PER_INTERVAL: u64 = 200;
-/// An audit has all names in memory, so a large one takes several turns.
-const OBJECTS_PER_TURN: u64 = 5_000;
 
 /// Looks after one partition for one term.
 pub(super) struct Keeper {
@@ -166,8 +164,6 @@ impl Keeper {
             tiers.led.lock().entry(group).and_modify(|it| it.lost = None);
             self.audit_at = tiers.after(0);
         }
-        let turns = (1 + self.objects(tier).max(self.objects(&self.collected)) / OBJECTS_PER_TURN)
-            .min(super::REQUESTS_MAX as u64) as u32;
         let state = tiers.context.metadata();
         if self.store != state.tiers.store {
             (self.store, self.audit_at) = (state.tiers.store.clone(), tiers.after(0));
@@ -180,10 +176,10 @@ impl Keeper {
             || has_deletions && tier.start >= earlier.end()
         {
             self.audit_at = if tiers.after(0) < self.late_until { self.late_until } else { tiers.after(AUDIT_EVERY) };
-            let _turns = tiers.collectors.acquire_many(turns).await;
+            let _permit = tiers.collectors.acquire().await;
             tiers.audit(group, status).await.inspect_err(|_| self.audit_at = tiers.after(1))?;
         } else if has_deletions {
-            let _turns = tiers.collectors.acquire_many(turns).await;
+            let _permit = tiers.collectors.acquire().await;
             tiers.delete_expired(group, &earlier, tier.start).await?;
         }
         Ok(())

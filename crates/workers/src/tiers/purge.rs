@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::{GroupId, Mono};
 use engine::{Reply, Request, Target};
+use futures::TryStreamExt;
 use futures::future::try_join_all;
 use metadata::Command;
 use metadata::tiers::TierChange;
@@ -54,16 +55,21 @@ impl Tiers {
         Ok(())
     }
 
-    async fn objects_of(&self, group: GroupId) -> Result<Vec<(ObjectName, String)>> {
-        let files = self.files().await?;
+    async fn delete_where(&self, group: GroupId, is_unused: impl Fn(ObjectName) -> bool) -> Result<()> {
+        let (files, folder) = (self.files().await?, self.folder(group));
         files.check().await.map_err(failure)?;
-        let entries = files.backend().list(&self.folder(group)).await.map_err(failure)?;
-        Ok(entries.into_iter().filter_map(|it| Some((ObjectName::parse(&it.name)?, it.path))).collect())
+        let mut unused = Vec::new();
+        let mut entries = files.backend().scan(&folder);
+        while let Some(entry) = entries.try_next().await.map_err(failure)? {
+            if ObjectName::parse(&entry.name).is_some_and(&is_unused) {
+                self.delete_soon(&mut unused, entry.path).await?;
+            }
+        }
+        self.delete(unused).await
     }
 
     async fn empty_folder(&self, group: GroupId) -> Result<()> {
-        let objects = self.objects_of(group).await?;
-        self.delete(objects.into_iter().map(|(_, path)| path).collect()).await?;
+        self.delete_where(group, |_| true).await?;
         self.files().await?.backend().tidy(&self.folder(group), true).await;
         Ok(())
     }
@@ -91,10 +97,8 @@ impl Tiers {
                 }
                 if state.tiers.store.is_some() {
                     // Tiering may be turned on again meanwhile, with later revisions.
-                    let objects = self.objects_of(group).await?.into_iter();
-                    let former =
-                        objects.filter(|(it, _)| it.revision <= tier.revision || it.recovery != self.recovery());
-                    self.delete(former.map(|(_, path)| path).collect()).await?;
+                    self.delete_where(group, |it| it.revision <= tier.revision || it.recovery != self.recovery())
+                        .await?;
                 }
             }
             match is_late {

@@ -8,8 +8,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use backup::{Backend, Entry, Error, Result, S3Options, Store};
 use bytes::Bytes;
-use futures::FutureExt;
 use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use futures::{FutureExt, TryFutureExt};
 
 use crate::background::outside::Shared;
 
@@ -125,7 +126,7 @@ impl Backend for Bucket {
         self.request("delete from", move |store, _| drop(store.files.remove(path))).boxed()
     }
 
-    fn list<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Vec<Entry>>> {
+    fn scan<'a>(&'a self, folder: &'a str) -> BoxStream<'a, Result<Entry>> {
         let entry = |(path, file): (&String, &StoredFile)| Entry {
             path: path.clone(),
             name: path.rsplit('/').next().unwrap_or_default().to_owned(),
@@ -134,9 +135,10 @@ impl Backend for Bucket {
         };
         let prefix = format!("{folder}/");
         let list = move |store: &mut StoreFiles, _| {
-            store.files.iter().filter(|(path, _)| path.starts_with(&prefix)).map(entry).collect()
+            store.files.iter().filter(|(path, _)| path.starts_with(&prefix)).map(entry).collect::<Vec<_>>()
         };
-        self.request("list", list).boxed()
+        let listed = self.request("list", list).map_ok(|all| futures::stream::iter(all.into_iter().map(Ok)));
+        Box::pin(listed.try_flatten_stream())
     }
 
     fn tidy<'a>(&'a self, _: &'a str, _: bool) -> BoxFuture<'a, ()> {
