@@ -2,9 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use base::{ClusterVersion, Millis, Mono, NodeId, ReplicaId, Wall};
+use base::{ClusterVersion, GroupId, Millis, Mono, NodeId, ReplicaId, Wall};
 use compute::app::{AppRecord, AppSpec, Revision, Tls};
-use metadata::{AlertChange, AuthorityRecord, Command, CommandEnvelope, Metadata, NodeLifecycle, NodeRecord};
+use metadata::moves::Move;
+use metadata::{
+    AlertChange, Assignment, AuthorityRecord, Command, CommandEnvelope, Metadata, NodeLifecycle, NodeRecord,
+    PartitionRecord,
+};
 use ports::{HealthReport, ServedCertificate};
 use rpc::human;
 use serde_json::Value;
@@ -295,4 +299,40 @@ fn an_apps_own_certificate_warns_before_it_expires() {
         leader.day = day;
         assert_eq!(leader.watch_for(100, Some(&report)), [format!("alert.raised certificate_expiring {severity}")]);
     }
+}
+
+#[test]
+fn a_move_stalls_by_its_size_and_the_rate() {
+    let mut leader = Leader::new();
+    // At the default rate of 32 MiB/s this takes 100 s, so it may take 1,000 s.
+    let begun = Move { from: vec![NodeId(1)], to: vec![NODE], bytes: 3_200 << 20 };
+    let moving_for = |seconds: i64| PartitionRecord {
+        group: GroupId(7),
+        topic: "orders".into(),
+        partition: 3,
+        born: Vec::new(),
+        replicas: Vec::new(),
+        epoch_base: 0,
+        coordinates: None,
+        assignment: Some(Assignment {
+            nodes: begun.to.clone(),
+            previous: None,
+            was_automatic: true,
+            balancing: Some(Box::new((begun.clone(), Wall(-1_000 * seconds)))),
+        }),
+    };
+    let watch = |leader: &mut Leader, partition: PartitionRecord| {
+        leader.metadata.partitions.insert(partition.group, partition);
+        let events = leader.watch_for(40, Some(&disk(1)));
+        Vec::from_iter(events.into_iter().filter(|it| it.contains("balance")))
+    };
+    assert_eq!(watch(&mut leader, moving_for(1_000)), NOTHING);
+    assert_eq!(watch(&mut leader, moving_for(1_001)), ["alert.raised balance_stalled warning"]);
+    assert!(leader.metadata.alerts.values().any(|it| it.alert.summary.contains("the move of orders/3")));
+    let ended = PartitionRecord { assignment: None, ..moving_for(1_001) };
+    assert_eq!(watch(&mut leader, ended), ["alert.cleared balance_stalled warning"]);
+
+    leader.metadata.cluster_settings.insert("balance.rate.bytes".into(), (16 << 20).to_string());
+    assert_eq!(watch(&mut leader, moving_for(1_400)), NOTHING);
+    assert_eq!(watch(&mut leader, moving_for(1_401)), ["alert.raised balance_stalled warning"]);
 }
