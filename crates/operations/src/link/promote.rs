@@ -61,8 +61,13 @@ async fn run(call: Call<Ports>, Input { name, force }: Input) -> Result<Output, 
             }
         }
     }
-    Err(OpError::new(ErrorCode::DeadlineExceeded, format!("the promotion of link {name} is still under way"))
-        .hint(format!("see `muster link status {name}`")))
+    let metadata = call.context.core.metadata();
+    let obstacles = &super::find(&metadata, &name)?.obstacles;
+    let reasons = if obstacles.is_empty() { String::new() } else { format!(": {}", obstacles.join(". Also, ")) };
+    Err(OpError::new(ErrorCode::DeadlineExceeded, format!("the promotion of link {name} is still under way{reasons}"))
+        .hint(format!(
+            "it continues, and the link's topics stay read-only until it ends; see `muster link status {name}`"
+        )))
 }
 
 fn losses(link: LinkView, force: bool) -> Vec<String> {

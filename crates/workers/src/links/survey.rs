@@ -68,11 +68,22 @@ impl Link {
         for ((groups, partitions), answer) in by_leader.into_values().zip(answers) {
             let ends = answer.unwrap_or_else(|error| vec![Err(error); groups.len()]);
             for ((group, source), there) in groups.into_iter().zip(partitions).zip(ends) {
-                all.push(Surveyed { group, ends: compare(mirrors.remove(&group), &source, there), source });
+                let here = mirrors.remove(&group).ok_or_else(|| self.why_not_copied(state, group));
+                all.push(Surveyed { group, ends: compare(here, &source, there), source });
             }
         }
         all.sort_by_key(|it| it.group);
         all
+    }
+
+    fn why_not_copied(&self, state: &Metadata, group: GroupId) -> &'static str {
+        let voters = state.partitions.get(&group).into_iter().flat_map(|it| &it.replicas).filter(|it| it.voter);
+        let (up, down): (Vec<_>, Vec<_>) = voters.map(|it| it.node).partition(|node| self.context.is_up(*node));
+        if up.len() > down.len() {
+            "no node copies it at present"
+        } else {
+            "it has no leader in this cluster; start its nodes, or delete the topic"
+        }
     }
 
     async fn mirrors_of_all_nodes(&self, state: &Metadata) -> BTreeMap<GroupId, Progress> {
@@ -89,14 +100,18 @@ impl Link {
     }
 }
 
-fn compare(here: Option<Progress>, source: &SourcePartition, there: SourceResult<i64>) -> Result<Ends> {
+fn compare(
+    here: std::result::Result<Progress, &str>,
+    source: &SourcePartition,
+    there: SourceResult<i64>,
+) -> Result<Ends> {
     let there = there?;
     match here {
-        None => Err(obstacle("no node copies it at present")),
-        Some(Progress { failure: Some(failure), .. }) => Err(obstacle(failure)),
-        Some(here) if here.source_epoch != source.epoch || here.end > there => {
+        Err(reason) => Err(obstacle(reason)),
+        Ok(Progress { failure: Some(failure), .. }) => Err(obstacle(failure)),
+        Ok(here) if here.source_epoch != source.epoch || here.end > there => {
             Err(obstacle("its leader at the source is changing"))
         }
-        Some(here) => Ok(Ends { here: here.end, there, is_held: here.is_held }),
+        Ok(here) => Ok(Ends { here: here.end, there, is_held: here.is_held }),
     }
 }

@@ -2,12 +2,14 @@
 
 import os
 import sys
+import time
 
-from confluent_kafka import Consumer, Producer, ShareConsumer, TopicPartition
+from confluent_kafka import AcknowledgeType, Consumer, Producer, ShareConsumer, TopicPartition
 from confluent_kafka.admin import (
     AdminClient,
     NewPartitions,
     NewTopic,
+    OffsetSpec,
     ScramCredentialInfo,
     ScramMechanism,
     UserScramCredentialUpsertion,
@@ -58,6 +60,46 @@ def share(group, topic, count):
     seen = set()
     while len(seen) < int(count):
         seen |= {(it.partition(), it.offset()) for it in consumer.poll(1) if not it.error()}
+
+
+def reject(group, topic, count):
+    with ShareConsumer(settings | {"group.id": group, "share.acknowledgement.mode": "explicit"}) as consumer:
+        consumer.subscribe([topic])
+        left = int(count)
+        while left > 0:
+            for message in consumer.poll(1):
+                consumer.acknowledge(message, AcknowledgeType.REJECT)
+                left -= 1
+            assert not any(consumer.commit_sync().values())
+
+
+def stamp(topic, *timestamps):
+    """Writes a batch for each timestamp."""
+    producer = Producer(settings)
+    for timestamp in timestamps:
+        producer.produce(topic, timestamp, timestamp=int(timestamp))
+        producer.flush()
+
+
+def greatest(topic):
+    for future in admin.list_offsets({TopicPartition(topic, 0): OffsetSpec.max_timestamp()}).values():
+        print(f"{future.result().timestamp} at {future.result().offset}.")
+
+
+def trickle(topic, seconds):
+    """Writes and prints ten records of 1 kB a second. Each must be acknowledged within 30 s."""
+    failures = []
+    producer = Producer(settings | {"enable.idempotence": True, "message.timeout.ms": 30_000})
+    end = time.monotonic() + int(seconds)
+    while time.monotonic() < end:
+        for _ in range(10):
+            value = os.urandom(500).hex()
+            producer.produce(topic, value, value[:8], on_delivery=lambda error, _: error and failures.append(error))
+            print(value)
+        producer.flush()
+        assert not failures, failures
+        # No event is left, so this sets the pace.
+        producer.poll(1)
 
 
 def transact(topic, *endings):

@@ -40,6 +40,8 @@ fn a_promoted_copy_has_the_same_offsets_positions_and_schemas() {
             r#"muster topic delete orders && echo "links: [{name: old, from: '$OLD', registry: '$FROM'}]" > link.yaml &&
             muster apply --yes -f link.yaml && muster diff -f link.yaml"#,
         )?;
+        shell.says("muster link update old --without-acls && muster export", "without_acls: true")?;
+        shell.run("muster link update old --without-acls=false --tls=false && muster diff -f link.yaml")?;
         shell.soon_says("same orders", "alike")?;
         shell.fails("echo early | kcat -b $NEW -P -t orders", "Policy violation")?;
         shell.fails("muster topic grow orders --partitions 2", "read-only")?;
@@ -117,5 +119,61 @@ fn a_tiered_copy_continues_after_a_recovery_and_takes_new_producers() {
         both.run("muster link promote old; client $NEW transact orders commit")?;
         shell.soon_says("offloaded orders", "true")?;
         both.says("dump $NEW orders | wc -l", "30")
+    });
+}
+
+#[test]
+#[ignore = "part of make test-long"]
+fn a_promotion_names_a_partition_without_a_leader() {
+    Folder::scenario("link-leaderless", |folder| {
+        let old = source(folder)?;
+        let mut new = Cluster::start(folder, 3)?;
+        let shell = shell(folder, old.kafka, &new.nodes[0])?;
+        shell.run(
+            "client $OLD create orders 2; client $OLD transact orders commit; muster link create old --from $OLD",
+        )?;
+        shell.soon_says("same orders", "alike")?;
+        shell.run("muster topic reassign orders --partition 1 --to node3 --wait")?;
+        new.nodes[2].kill()?;
+        let reason = "partition orders/1: it has no leader in this cluster; start its nodes";
+        status_says(&shell, reason)?;
+        shell.fails("muster link promote old", reason)?;
+        shell
+            .fails("muster link promote old --force", "under way: partition orders/1 has no leader; start its nodes")?;
+        shell.fails("echo early | kcat -b $NEW -P -t orders -p 0", "Policy violation")?;
+        new.nodes[2].start(&Start::Up)?;
+        status_says(&shell, "promoted")?;
+        shell.soon_says("same orders", "alike")?;
+        shell.run("echo later | kcat -b $NEW -P -t orders -p 1").map(drop)
+    });
+}
+
+/// MirrorMaker left negative lags (KAFKA-12635, redpanda#4589) and missed the first records of new topics (KAFKA-4668). Redpanda
+/// trimmed too much after a restart (redpanda#30785), and a first draft only when new records came (#28142).
+#[test]
+#[ignore = "part of make test-long"]
+fn emptied_trimmed_and_later_topics_keep_their_offsets() {
+    Folder::scenario("link-offsets", |folder| {
+        let old = source(folder)?;
+        let mut new = Cluster::start(folder, 1)?;
+        let shell = shell(folder, old.kafka, &new.nodes[0])?.with(
+            "ends() { for at in -2 -1; do kcat -b $NEW -Q -t $1:0:$at | cut -d' ' -f4; done | xargs printf '<%s>'; }",
+        );
+        shell.run(
+            "for topic in emptied orders; do client $OLD create $topic 1; seq 100 | kcat -b $OLD -P -t $topic; done
+            client $OLD commit billing emptied 100; client $OLD trim emptied 100; client $OLD commit ahead orders 500
+            muster link create old --from $OLD",
+        )?;
+        shell.soon_says("ends emptied; client $NEW position billing emptied", "<100><100>at 100.")?;
+        shell.soon_says("ends orders; client $NEW position ahead orders", "<0><100>at 100.")?;
+        shell.run("client $OLD create later 1; seq 5 | kcat -b $OLD -P -t later")?;
+        shell.soon_says("same later", "alike")?;
+
+        new.nodes[0].kill()?;
+        new.nodes[0].start(&Start::Up)?;
+        new.nodes[0].wait_ready(LIMIT)?;
+        shell.run("client $OLD trim orders 30")?;
+        shell.soon_says("ends orders", "<30><100>")?;
+        shell.says("same orders", "alike")
     });
 }
