@@ -16,6 +16,7 @@ consume() { kcat -b $BROKERS -C -q -e -X fetch.wait.max.ms=20 -t "$@"; }
 dump() { consume "$@" -f '%p %o %T %k %s\n' | sort; }
 tier() { muster tier status -o json | jq ".topics[] | select(.name == \"$1\") | $2"; }
 offloaded() { tier $1 '.local_bytes == 0 and .offloaded_records > 0'; }
+metric() { curl -fsS $MUSTER_API/metrics | awk -v name=muster_$1 '$1 == name { printf "%.0f\n", $2 }'; }
 balance() { muster cluster balance -o json | jq -c "$1"; }
 "#;
 

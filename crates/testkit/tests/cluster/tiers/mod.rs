@@ -1,5 +1,9 @@
 //! Tiered storage in a directory and in SeaweedFS.
 
+mod large;
+mod losses;
+mod outage;
+
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
@@ -174,5 +178,88 @@ fn a_once_compacted_topic_survives_an_altered_object_a_new_store_and_a_restore()
         restored.soon_says("muster tier remove", "no store")?;
         restart(&mut cluster.nodes[0])?;
         shell.run("dump orders | cmp - expected").map(drop)
+    });
+}
+
+#[test]
+#[ignore = "part of make test-long"]
+fn the_greatest_timestamp_is_that_of_a_retained_record() {
+    Folder::scenario("tiers-timestamps", |folder| {
+        let cluster = Cluster::start(folder, 1)?;
+        let shell = shell(folder, &cluster)?;
+        shell.run("muster tier configure $PWD/store; muster topic create orders --config retention.ms=-1")?;
+        for times in ["9000 1000 5000 2000", "3000 1500"] {
+            shell.run(&format!("client $BROKERS stamp orders {times}; muster topic configure orders $TIERED"))?;
+            shell.soon_says("offloaded orders", "true")?;
+        }
+        shell.run(
+            "muster topic configure orders --config remote.log.copy.disable=true; client $BROKERS stamp orders 1700",
+        )?;
+        for (start, expected) in [(0, "9000 at 0."), (1, "5000 at 2."), (3, "3000 at 4."), (5, "1700 at 6.")] {
+            shell.says(&format!("client $BROKERS trim orders {start}; client $BROKERS greatest orders"), expected)?;
+            // What is left of the first object is too old, so the look-up continues in the second.
+            if start == 3 {
+                shell.says("kcat -b $BROKERS -Q -t orders:0:2500", "offset 4")?;
+            }
+        }
+        Ok(())
+    });
+}
+
+/// Users of Aiven's plugin saw partitions that were never uploaded (tiered-storage-for-apache-kafka#481), and followers that kept
+/// their copies (#562).
+#[test]
+#[ignore = "part of make test-long"]
+fn all_replicas_of_all_partitions_leave_the_disks() {
+    Folder::scenario("tiers-replicas", |folder| {
+        let cluster = Cluster::start(folder, 3)?;
+        let shell = shell(folder, &cluster)?;
+        shell.run(
+            "muster tier configure $PWD/store; muster topic create orders --partitions 14 --replication-factor 3
+            fill orders 14 -K '\t'; dump orders > expected",
+        )?;
+        shell.soon_says("balance 'all(.nodes[]; .size_bytes > 14e6)'", "true")?;
+        shell.run("muster topic configure orders $TIERED")?;
+        shell.soon_says("offloaded orders", "true")?;
+        shell.says("ls store/tiers/*/*/0* | xargs dirname | uniq | wc -l", "14")?;
+        shell.soon_says("balance 'all(.nodes[]; .size_bytes < 1e6)'", "true")?;
+        shell.run("dump orders | cmp - expected").map(drop)
+    });
+}
+
+#[test]
+#[ignore = "part of make test-long"]
+fn the_metrics_agree_with_the_files_of_the_store() {
+    Folder::scenario("tiers-metrics", |folder| {
+        let cluster = Cluster::start(folder, 1)?;
+        let shell = shell(folder, &cluster)?;
+        let number = |script: &str| anyhow::Ok(shell.run(script)?.trim().parse::<u64>()?);
+        let soon_is =
+            |metric: &str, value: u64| shell.soon_says(&format!("echo =$(metric {metric})="), &format!("={value}="));
+        shell.run(
+            "muster tier configure $PWD/store
+            muster topic create orders $TIERED --config segment.bytes=1M --config remote.log.copy.disable=true
+            fill orders 5 -X batch.num.messages=100",
+        )?;
+        let written = number("tier orders .local_bytes")?;
+        assert!((5_000_000..5_200_000).contains(&written), "{written}");
+        soon_is("tier_pending_bytes", written)?;
+        soon_is("tier_uploaded_bytes_total", 0)?;
+
+        shell.run("muster topic configure orders --config remote.log.copy.disable=false")?;
+        shell.soon_says("offloaded orders", "true")?;
+        let stored = number("cat store/tiers/*/*/0* | wc -c")?;
+        soon_is("tier_uploaded_bytes_total", stored)?;
+        soon_is("tier_pending_bytes", 0)?;
+        soon_is("tier_downloaded_bytes_total", 0)?;
+        // The second consumer is served from the cache.
+        shell.run("dump orders > first; dump orders | cmp - first")?;
+        soon_is("tier_downloaded_bytes_total", stored)?;
+
+        let objects = number("ls store/tiers/*/*/0* | wc -l")?;
+        assert!(objects > 1, "{objects}");
+        soon_is("tier_deleted_objects_total", 0)?;
+        shell.run("muster topic delete orders")?;
+        soon_is("tier_deleted_objects_total", objects)
     });
 }
