@@ -83,6 +83,10 @@ pub const GOSSIP_LEADERS_MAX: usize = 4_096;
 
 /// All partitions of an engine together keep recent entries in memory, up to this part of a segment of the log.
 pub const CACHE_SHARE: u64 = 2;
+/// That cache shrinks as an engine's groups go from the first of these numbers to the second, ...
+pub const CACHE_SHRINKS_AMONG: std::ops::Range<u64> = 2_000..8_000;
+/// ... down to this part of its size.
+pub const CACHE_SHRUNK_SHARE: u64 = 8;
 /// Idempotent producers that wrote nothing for this long are forgotten, up to a day later (Kafka's
 /// `producer.id.expiration.ms`).
 pub const PRODUCER_IDLE_MAX: Millis = Millis(24 * 3_600_000);

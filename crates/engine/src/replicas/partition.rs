@@ -25,7 +25,6 @@ use self::replica::Retry;
 pub(super) use self::replica::{Health, PartitionReplica};
 use self::retention::RetentionClock;
 use super::{Answer, Group, Replicas};
-use crate::limits::CACHE_SHARE;
 
 /// All partitions of a core share this state.
 #[derive(Default)]
@@ -71,7 +70,8 @@ impl Replicas {
 
     /// Returns what the readers of partitions have to learn.
     pub fn take_updates(&mut self) -> impl Iterator<Item = (GroupId, stream::Update)> {
-        for (group, index) in self.partitions.cache.evict(self.config.segment_bytes / CACHE_SHARE) {
+        let bytes_max = cache::bytes_max(self.config.segment_bytes, self.groups.len());
+        for (group, index) in self.partitions.cache.evict(bytes_max) {
             let Some(replica) = self.groups.get_mut(&group) else { continue };
             if replica.waiters.is_empty() {
                 // An empty map keeps its last node, which adds up with thousands of partitions.

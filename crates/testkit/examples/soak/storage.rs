@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use serde_json::json;
 use testkit::raw_kafka::idle_connections;
-use testkit::{Cluster, Node, Start, cpu_time, resident_mib, run, written_bytes};
+use testkit::{Cluster, Node, Start, anonymous_mib, cpu_time, resident_mib, run, written_bytes};
 
 use crate::figures::{Figures, Limit};
 use crate::groups;
@@ -23,6 +23,7 @@ const REST: Duration = Duration::from_secs(10);
 const START_MAX: Duration = Duration::from_secs(2);
 const ARCHIVED_MAX: Duration = Duration::from_secs(30);
 const RESIDENT_MIB_MAX: f64 = 200.0;
+const WIDE_RESIDENT_MIB_MAX: f64 = 256.0;
 /// The log's and the archive's threads keep 256 each.
 const OPEN_FILES_MAX: f64 = 600.0;
 /// Of writing everything, and of deleting it.
@@ -34,6 +35,7 @@ const LOOK: Duration = Duration::from_millis(250);
 struct Peaks {
     log_mib: f64,
     resident_mib: f64,
+    anonymous_mib: f64,
     open_files: f64,
 }
 
@@ -61,7 +63,8 @@ pub fn wide(options: &Options, figures: &mut Figures) {
         let node = &mut cluster.nodes[0];
         let topics = create(node, options.partitions.unwrap_or(groups::PARTITIONS))?;
         let peaks = fill(node, &topics, WIDE_MIB, ("wide", figures))?;
-        figures.number("wide: most resident memory", &[peaks.resident_mib], " MiB", None);
+        figures.number("wide: most resident memory", &[peaks.resident_mib], " MiB", Some(WIDE_RESIDENT_MIB_MAX));
+        figures.number("wide: most of it without the program's pages", &[peaks.anonymous_mib], " MiB", None);
         let archived = wait_shrunk(node, "wal-", 256.0)?;
         figures.times("wide: after the load, until the log is archived", vec![archived], Limit::max(ARCHIVED_MAX));
         let start = restart(node, &topics[0])?;
@@ -146,6 +149,7 @@ fn watch(node: &Node, work: impl FnOnce() -> anyhow::Result<()> + Send) -> anyho
         wait_sparing(LONG, LOOK, "the clients are done", || {
             peaks.log_mib = peaks.log_mib.max(mib_of(node, "wal-")?);
             peaks.resident_mib = peaks.resident_mib.max(resident_mib(pid) as f64);
+            peaks.anonymous_mib = peaks.anonymous_mib.max(anonymous_mib(pid) as f64);
             peaks.open_files = peaks.open_files.max(std::fs::read_dir(format!("/proc/{pid}/fd"))?.count() as f64);
             worker.is_finished().then_some(()).context("they are not")
         })?;

@@ -5,8 +5,19 @@ use std::collections::{BTreeMap, VecDeque};
 
 use base::GroupId;
 
+use crate::limits::{CACHE_SHARE, CACHE_SHRINKS_AMONG, CACHE_SHRUNK_SHARE};
+
 /// The memory that Raft and the reader take for an entry, besides its data.
 const ENTRY_BYTES: u64 = 384;
+
+/// The bound for an engine with so many groups. Thousands of groups take much memory themselves, so the cache makes room for them.
+/// Their consumers then have to read from the disk sooner.
+pub fn bytes_max(segment_bytes: u64, groups: usize) -> u64 {
+    let std::ops::Range { start, end } = CACHE_SHRINKS_AMONG;
+    let full = segment_bytes / CACHE_SHARE;
+    let spare = full - full / CACHE_SHRUNK_SHARE;
+    full - spare * ((groups as u64).clamp(start, end) - start) / (end - start)
+}
 
 #[derive(Default)]
 pub struct CacheBudget {
@@ -39,6 +50,12 @@ impl CacheBudget {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_cache_shrinks_only_among_thousands_of_groups() {
+        let mib = |groups| bytes_max(64 << 20, groups) >> 20;
+        assert_eq!([1, 1_100, 2_000, 5_000, 8_000, 10_000, 100_000].map(mib), [32, 32, 32, 18, 4, 4, 4]);
+    }
 
     #[test]
     fn the_oldest_entries_go_whichever_partition_has_them() {
