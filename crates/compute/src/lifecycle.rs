@@ -202,7 +202,7 @@ pub fn report(vm: &mut VmRecord, node: NodeId, report: &VmReport, now: Wall) -> 
         VmReportEvent::Ready if matches!(vm.phase, VmPhase::Starting | VmPhase::Restarting | VmPhase::Booting) => {
             enter(vm, VmPhase::Running, String::new(), now)
         }
-        VmReportEvent::Started | VmReportEvent::Ready => Outcome::Same,
+        VmReportEvent::Started | VmReportEvent::Ready | VmReportEvent::Migration(..) => Outcome::Same,
         VmReportEvent::Health { healthy, detail } => service::checked(vm, *healthy, detail),
         VmReportEvent::Fenced => service::fenced(vm),
         VmReportEvent::Finished { code, reason } => service::ended(vm, Some(*code), reason, now),

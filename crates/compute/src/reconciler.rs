@@ -3,11 +3,14 @@
 //! It remembers its actions and the reports on them, so that each action is requested once. After a restart it only knows
 //! the VMs that are reported as still running.
 
+mod migration;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::simulation::{Mark, mark};
 use base::{Mono, NodeId, VmEpoch, VmId, VmIncarnation};
 
+use self::migration::{Claim, LocalMove};
 use crate::{
     Fencing, HeldLeases, ImageKind, StartId, VmAction, VmDesired, VmLease, VmPhase, VmRecord, VmReport, VmReportEvent,
     VmStart,
@@ -31,6 +34,10 @@ pub enum Step {
 enum LocalState {
     /// Asked to start, or running.
     Up,
+    /// Asked to receive a guest that moves here.
+    Receiving,
+    /// Asked to continue that guest.
+    Arriving,
     /// Asked to stop.
     Stopping,
     /// Ended; nothing runs.
@@ -58,6 +65,8 @@ pub struct Reconciler {
     wake_at: Option<Mono>,
     /// Starts whose guests have been told that they need no lease.
     unlimited: BTreeSet<StartId>,
+    moves: BTreeMap<VmId, LocalMove>,
+    has_reconciled: bool,
 }
 
 impl Reconciler {
@@ -72,7 +81,7 @@ impl Reconciler {
     pub fn runs(&self, start: StartId) -> bool {
         self.local.get(&start.vm).is_some_and(|vm| {
             (vm.epoch, vm.incarnation) == (start.epoch, start.incarnation)
-                && matches!(vm.state, LocalState::Up | LocalState::Stopping)
+                && matches!(vm.state, LocalState::Up | LocalState::Arriving | LocalState::Stopping)
         })
     }
 
@@ -117,7 +126,7 @@ impl Reconciler {
             return;
         }
         let state = match (&report.event, known.map(|vm| vm.state)) {
-            (VmReportEvent::Health { .. } | VmReportEvent::Fenced, _) => return,
+            (VmReportEvent::Health { .. } | VmReportEvent::Fenced | VmReportEvent::Migration(..), _) => return,
             (
                 VmReportEvent::Started | VmReportEvent::Ready,
                 Some(state @ (LocalState::Stopping | LocalState::Removing)),
@@ -140,11 +149,16 @@ impl Reconciler {
         let mut steps = Vec::new();
         let mut mine = BTreeMap::new();
         for vm in table {
-            if vm.is_on(me) {
+            let claim = self.reconcile_move(me, vm, now, &mut steps);
+            if vm.is_on(me) || claim == Claim::Held {
                 mine.insert(vm.id, vm);
+            }
+            if vm.is_on(me) && claim == Claim::Free {
                 steps.extend(self.reconcile_one(vm, now));
             }
         }
+        self.has_reconciled = true;
+        self.moves.retain(|id, _| mine.contains_key(id));
         self.pauses.retain(|start, _| mine.get(&start.vm).is_some_and(|vm| vm.start_id() == *start));
         self.unlimited.retain(|start| {
             mine.get(&start.vm).is_some_and(|vm| vm.start_id() == *start && vm.fencing() == Fencing::Off)
@@ -181,11 +195,10 @@ impl Reconciler {
                     Some(self.stop_earlier_start(vm.id, local?, STOP_GRACE_MS))
                 }
                 Some(LocalState::Up) => Some(self.act(vm, LocalState::Stopping, stop(vm))),
-                Some(LocalState::Stopping | LocalState::Removing | LocalState::Gone) => None,
                 Some(LocalState::Down) | None if vm.phase == VmPhase::Stopping => {
                     Some(report_step(vm, VmReportEvent::Stopped))
                 }
-                Some(LocalState::Down) | None => None,
+                _ => None,
             },
             VmDesired::Running => match (vm.phase, local.map(|local| local.state)) {
                 (VmPhase::Starting | VmPhase::Restarting, None | Some(LocalState::Down)) if !current => {
@@ -240,6 +253,7 @@ fn start(vm: &VmRecord, lease: VmLease) -> VmStart {
         spec: vm.start_spec(),
         is_resumed: vm.suspended().is_some(),
         volumes: vm.volume_grants().to_vec(),
+        mobility: vm.mobility().cloned(),
         lease,
     }
 }

@@ -60,6 +60,12 @@ pub struct Service {
     /// The replicated volumes of its guest or, while it has none, of its settings. Never empty. Since cluster version 5.
     #[n(13)]
     pub volume_grants: Option<Vec<crate::VolumeGrant>>,
+    /// Set if this start's guest can move to another node. Since cluster version 5.
+    #[n(14)]
+    pub mobility: Option<crate::migration::Mobility>,
+    /// Since cluster version 5.
+    #[n(15)]
+    pub migration: Option<Box<crate::migration::Migration>>,
 }
 
 /// The end of a start.

@@ -24,6 +24,7 @@ impl VmRecord {
         let Some(options) = &self.spec.options else { return Some("it was created before cluster version 3") };
         let reasons = [
             (self.phase != VmPhase::Running, "it is not running"),
+            (self.is_moving(), "it is moving to another node"),
             (self.spec.manager().is_some() || options.program.attached, "it belongs to an app, a job or `muster run`"),
             (self.spec.secrets().next().is_some(), "its memory holds secrets, which are never written to a disk"),
             (self.spec.tie(|_| false).is_some(), "it has a volume or a kept root disk, which could change meanwhile"),

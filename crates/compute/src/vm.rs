@@ -155,6 +155,7 @@ pub enum VmAction {
         vm: VmId,
         epoch: VmEpoch,
     },
+    Migrate(crate::migration::MigrationAction),
 }
 
 /// Everything needed to start a hypervisor.
@@ -169,6 +170,7 @@ pub struct VmStart {
     /// It continues from its suspension.
     pub is_resumed: bool,
     pub volumes: Vec<crate::VolumeGrant>,
+    pub mobility: Option<crate::migration::Mobility>,
 }
 
 /// How long a guest may run on its node.
@@ -245,4 +247,7 @@ pub enum VmReportEvent {
     /// Its guest has a deadline from now on. Since cluster version 3.
     #[n(8)]
     Fenced,
+    /// About the move with this id, from its source or its target. Since cluster version 5.
+    #[n(9)]
+    Migration(#[n(0)] u64, #[n(1)] crate::migration::MigrationReport),
 }

@@ -159,6 +159,7 @@ pub struct VmHost {
     /// As in [`wire::Capabilities`].
     pub hypervisors: Vec<String>,
     pub accelerator: String,
+    pub processor: String,
     /// Why VMs run without KVM, or not at all, and what to do about it.
     pub without_kvm: Option<String>,
 }

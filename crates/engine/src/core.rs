@@ -352,9 +352,10 @@ impl NodeCore {
 
     /// Notes this node's hypervisors, and tells the cluster about a change that affects the placement of VMs.
     fn on_vm_host(&mut self, host: VmHost) {
-        let VmHost { hypervisors, accelerator, without_kvm } = host;
+        let VmHost { hypervisors, accelerator, processor, without_kvm } = host;
         self.without_kvm = without_kvm;
         let known = &mut self.config.me.capabilities;
+        known.processor = Some(processor);
         if known.hypervisors != hypervisors || known.accelerator != accelerator {
             known.hypervisors = hypervisors;
             known.accelerator = accelerator;

@@ -152,6 +152,7 @@ impl Metadata {
             Command::UpdateVm { vm, revision, spec, stay_on } => {
                 self.update_vm(context, *vm, *revision, spec, *stay_on)
             }
+            Command::MoveVm { guest, change } => self.move_vm(context, *guest, change),
             Command::ExpireVm { start } => self.expire_vm(context, *start),
             Command::ForgetPreviousVmSpec { vm } => self.change_vm_by_id(context, *vm, forget_previous),
             Command::DeleteOrphanVm { vm } => self.change_vm_by_id(context, *vm, |vm| delete(vm, context.now)),

@@ -594,6 +594,14 @@ pub enum Command {
         #[n(1)]
         wanted: Option<crate::moves::Move>,
     },
+    /// Begins or aborts the live migration of a guest.
+    #[n(163)]
+    MoveVm {
+        #[n(0)]
+        guest: base::StartId,
+        #[n(1)]
+        change: crate::MoveChange,
+    },
     /// Changes the store of tiered topics, or records that objects are deleted.
     #[n(162)]
     ChangeTiers {

@@ -80,9 +80,10 @@ impl Metadata {
 
     fn enter(&mut self, context: Context, node: NodeId, to: NodeLifecycle) -> Applied {
         let name = self.find_node(node)?.member.name.clone();
-        self.nodes[&node].lifecycle = to;
+        let before = std::mem::replace(&mut self.nodes[&node].lifecycle, to);
         self.settle_assignments();
         self.publish(context, &name, json!({ "event": format!("node.{}", to.as_str()), "node": node.0, "name": name }));
+        self.review_migrations(context, node, before);
         Ok(CommandResult::Done)
     }
 

@@ -110,7 +110,12 @@ impl Metadata {
             return Ok(CommandResult::Done);
         }
         self.check_versions(member.versions)?;
-        self.nodes[&member.node].member = member.clone();
+        let mut before = std::mem::replace(&mut self.nodes[&member.node].member, member.clone());
+        // Every node names its processor only after it has joined, which is no news.
+        before.capabilities.processor.clone_from(&member.capabilities.processor);
+        if before == *member {
+            return Ok(CommandResult::Done);
+        }
         let event = json!({ "event": "node.updated", "node": member.node.0, "name": member.name });
         self.publish(context, &member.name, event);
         Ok(CommandResult::Done)

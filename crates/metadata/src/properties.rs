@@ -13,7 +13,7 @@ use compute::{VOLUMES_MAX, VmReportEvent, VolumeChange};
 
 use self::FullDisk::{Accept, Refuse};
 use self::SideEffect::{CreatesPartitions, Erases, GrantsAccess, KeysOnly};
-use crate::cluster_settings::{BALANCE_ENABLE, BALANCE_RATE, VOLUME_REPLICAS};
+use crate::cluster_settings::SINCE_VERSION_5;
 use crate::links::{LinkChange, LinkStep};
 use crate::schemas::Change as SchemaChange;
 use crate::{
@@ -100,6 +100,8 @@ const KEY_COPIES: u64 = 2;
 /// A partition's record and its group id in the command's result, without the topic's name and the replicas.
 const PARTITION_BYTES: u64 = 128;
 const REPLICA_BYTES: u64 = 64;
+/// The end of a move leaves a record for the discarded files of each local volume.
+const MOVE_BYTES: u64 = 256 * compute::VM_VOLUMES_MAX as u64;
 
 impl Cost {
     fn plus(self, extra_bytes: u64) -> Cost {
@@ -195,6 +197,9 @@ impl Command {
     fn properties(&self) -> Properties {
         match self {
             // Nodes. A process that starts on a full disk needs the first two before it can delete anything.
+            Command::UpdateNode { member } if member.capabilities.processor.is_some() => {
+                row(ClusterVersion::V5, BOUNDED, Accept, &[])
+            }
             Command::OpenSession { .. }
             | Command::UpdateNode { .. }
             | Command::DrainNode { .. }
@@ -209,9 +214,7 @@ impl Command {
             Command::SetClusterVersion { .. } => row(V1, BOUNDED, Refuse, &[]),
             Command::HoldVersion { .. } => row(V2, BOUNDED, Refuse, &[]),
             Command::ConfigureCluster { changes }
-                if changes.iter().any(|(key, _)| {
-                    [VOLUME_REPLICAS.key, BALANCE_ENABLE, BALANCE_RATE.key].contains(&key.as_str())
-                }) =>
+                if changes.iter().any(|(key, _)| SINCE_VERSION_5.contains(&key.as_str())) =>
             {
                 row(ClusterVersion::V5, BOUNDED, Accept, &[])
             }
@@ -278,7 +281,9 @@ impl Command {
                 VmReportEvent::Finished { .. } | VmReportEvent::Health { .. } | VmReportEvent::Fenced => {
                     row(V3, BOUNDED, Accept, &[])
                 }
+                VmReportEvent::Migration(..) => row(ClusterVersion::V5, BOUNDED.plus(MOVE_BYTES), Accept, &[]),
             },
+            Command::MoveVm { .. } => row(ClusterVersion::V5, BOUNDED.plus(MOVE_BYTES), Accept, &[]),
             Command::ConfigureGroup { .. } => row(V4, UNBOUNDED, Refuse, &[]),
             Command::RestartVm { .. } => row(V4, BOUNDED, Refuse, &[]),
             Command::SuspendVm { .. } => row(V4, BOUNDED, Accept, &[]),

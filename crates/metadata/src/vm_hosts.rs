@@ -8,7 +8,7 @@ use compute::{Demand, Host, VmRecord, VmSpec};
 use crate::{Metadata, NodeLifecycle, ZONE_LABEL};
 
 impl Metadata {
-    /// Every node with what is assigned to it, apart from the VM `without`.
+    /// Every node with what is assigned or moving to it, apart from the VM `without`.
     pub fn vm_hosts(&self, without: Option<VmId>, reachable: impl Fn(NodeId) -> bool) -> Vec<Host> {
         self.hosts_with(|vm| Some(vm.id) != without, reachable)
     }
@@ -37,8 +37,8 @@ impl Metadata {
             hosts.insert(*node, host);
         }
         for vm in self.vms.values().filter(|vm| counts(vm)) {
-            if let Some(host) = vm.assignment.and_then(|assignment| hosts.get_mut(&assignment.node)) {
-                host.add(&vm.name, &vm.spec);
+            for node in vm.assignment.map(|assignment| assignment.node).into_iter().chain(vm.moving_to()) {
+                hosts.entry(node).and_modify(|host| host.add(&vm.name, &vm.spec));
             }
         }
         hosts.into_values().collect()

@@ -5,7 +5,9 @@ use base::simulation::{Mark, mark};
 use base::{ClusterVersion, ErrorCode, NodeId, VmEpoch, VmId, VmIncarnation};
 use compute::lifecycle::{self, Outcome};
 use compute::service::{self, Service};
-use compute::{StartId, VmDesired, VmPhase, VmRecord, VmReport, VmSpec, relocation, suspension};
+use compute::{
+    StartId, VmDesired, VmPhase, VmRecord, VmReport, VmReportEvent, VmSpec, migration, relocation, suspension,
+};
 use serde_json::json;
 
 use crate::apply::{Applied, Context, invalid, not_found, refuse};
@@ -213,6 +215,7 @@ impl Metadata {
         if let Some(vm) = self.vms.get(&id) {
             self.check_no_replica(&vm.name)?;
             self.check_references(&vm.name, spec)?;
+            crate::migrations::check_not_moved(vm, stay_on)?;
         }
         let keeps_previous = self.cluster_version >= ClusterVersion::V4;
         self.change_vm_by_id(context, id, |vm| {
@@ -261,6 +264,9 @@ impl Metadata {
     }
 
     pub(crate) fn report_vm(&mut self, context: Context, node: NodeId, report: &VmReport) -> Applied {
+        if let VmReportEvent::Migration(id, event) = &report.event {
+            return self.report_migration(context, node, report.vm, *id, event);
+        }
         if self.cluster_version < ClusterVersion::V4 {
             return self.change_vm_by_id(context, report.vm, |vm| lifecycle::report(vm, node, report, context.now));
         }
@@ -303,12 +309,14 @@ impl Metadata {
         if self.cluster_version >= ClusterVersion::V4 {
             service::judge_run(&mut vm, &before, context.now);
         }
-        if self.cluster_version >= ClusterVersion::V5
-            && vm.start_id() != before.start_id()
-            && let Some(service) = &mut vm.service
-        {
-            service.takes_egress_changes = Some(true);
+        if self.cluster_version >= ClusterVersion::V5 && vm.start_id() != before.start_id() {
+            let mobility = self.mobility_of_start(&vm);
+            if let Some(service) = &mut vm.service {
+                service.takes_egress_changes = Some(true);
+                service.mobility = mobility;
+            }
         }
+        migration::settle(&mut vm, &before, context.now);
         if self.needs_no_lease(&vm) {
             service::release_lease(&mut vm);
         }
@@ -338,7 +346,10 @@ impl Metadata {
                 }
             }
         }
-        self.lead_volumes_beside(id, before.start_id());
+        if self.vms.get(&id).is_some_and(|vm| vm.start_id() != before.start_id()) {
+            self.lead_volumes_beside(id);
+        }
+        self.migration_changed(context, &before);
         self.replica_changed(context, &before);
         self.attempt_changed(context, &before);
         Ok(CommandResult::Done)

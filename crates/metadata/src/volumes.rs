@@ -262,6 +262,7 @@ impl Metadata {
             self.check_usable(source)?;
         }
         check_idle(source)?;
+        self.check_no_moving_user(source)?;
         let snapshot = snapshot.map(|snapshot| find_snapshot(source, snapshot)).transpose()?;
         let mut able = self.nodes.keys().copied();
         let node = source.local_node().or_else(|| able.find(|node| self.takes_replicas(*node))).unwrap_or(source.node);
@@ -270,6 +271,14 @@ impl Metadata {
         // Only the node of a writer can freeze it, even one that drains.
         let node = self.node_of_writer(source.id).unwrap_or(node);
         Ok(VolumeRecord { node, replication: source.replication.map(|it| Replication { group: None, ..it }), ..clone })
+    }
+
+    /// A volume that is being cloned from this one.
+    pub(crate) fn clone_of(&self, volume: &VolumeRecord) -> Option<&VolumeRecord> {
+        self.volumes.values().find(|other| {
+            (other.node == volume.node || volume.replication.is_some())
+                && matches!(other.change(), Some(VolumeChange::Clone { source, .. }) if *source == volume.name)
+        })
     }
 
     fn check_change(&self, volume: &VolumeRecord, change: &VolumeChange) -> Checked {
@@ -291,11 +300,8 @@ impl Metadata {
             return Ok(());
         }
         check_idle(volume)?;
-        let copies = |other: &&VolumeRecord| {
-            (other.node == volume.node || volume.replication.is_some())
-                && matches!(other.change(), Some(VolumeChange::Clone { source, .. }) if source == name)
-        };
-        if let Some(clone) = self.volumes.values().find(copies) {
+        self.check_no_moving_user(volume)?;
+        if let Some(clone) = self.clone_of(volume) {
             return not_now(format!(
                 "volume {name} is being cloned; `muster volume wait {}` waits for that",
                 clone.name

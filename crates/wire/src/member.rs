@@ -49,6 +49,9 @@ pub struct Capabilities {
     /// The muster version running there.
     #[n(6)]
     pub version: String,
+    /// The model of its processor. Since cluster version 5.
+    #[n(7)]
+    pub processor: Option<String>,
 }
 
 /// A node as the table of members shows it.

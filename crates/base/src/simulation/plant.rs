@@ -201,6 +201,18 @@ super::table! {
             "A guest that began without a lease fails over before its node has confirmed a deadline.",
         RemovalSkipsVmLease "removal-skips-vm-lease"
             "The VMs of a node that is declared dead move before their leases have expired.",
+        AbortedMoveCommitted "aborted-move-committed"
+            "A move is committed although it was aborted before.",
+        MoveResumedUndecided "move-resumed-undecided"
+            "A source that has restarted lets its halted guest run before the move is decided.",
+        MoveFilesRemovedUndecided "move-files-removed-undecided"
+            "A target that has restarted removes its copy before the move is decided.",
+        MovedGuestWithoutLease "moved-guest-without-lease"
+            "A target lets a guest run before it has a lease for it.",
+        MoveOutlastsItsHosts "move-outlasts-its-hosts"
+            "The leader never aborts the move of a host that has fallen silent.",
+        MoveLeavesVolumes "move-leaves-volumes"
+            "The local volumes of a guest that has moved still count as being on its source.",
         StaleConsoleAccepted "stale-console-accepted"
             "A console takes lines of an earlier epoch after those of a later one.",
         StaleGuestCommandApplied "stale-guest-command-applied"

@@ -23,9 +23,7 @@ impl ImageRef {
     #[must_use]
     pub fn since(&self) -> ClusterVersion {
         let template = self.config.template.as_ref();
-        if self.config.volumes.is_some()
-            || template.is_some_and(|template| template.cpu_features.is_some() || template.had_egress_rules.is_some())
-        {
+        if self.config.volumes.is_some() || template.is_some_and(|template| template.needs_version_5()) {
             ClusterVersion::V5
         } else if self.config.health.is_some() || self.kind == ImageKind::Template {
             ClusterVersion::V4
@@ -101,6 +99,21 @@ pub struct Template {
     /// The VM that was saved had egress rules, which its clones do not inherit. Since cluster version 5.
     #[n(6)]
     pub had_egress_rules: Option<bool>,
+    /// The named processor model that the guest had under KVM. Since cluster version 5.
+    #[n(7)]
+    pub cpu_model: Option<String>,
+    /// The bytes of memory that the guest had beyond `memory_mib`. Since cluster version 5.
+    #[n(8)]
+    pub memory_padding: Option<u64>,
+}
+
+impl Template {
+    fn needs_version_5(&self) -> bool {
+        self.cpu_features.is_some()
+            || self.had_egress_rules.is_some()
+            || self.cpu_model.is_some()
+            || self.memory_padding.is_some()
+    }
 }
 
 /// A part of a file.

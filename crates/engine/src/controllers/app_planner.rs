@@ -1,7 +1,8 @@
 //! The planner's decisions about apps.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use base::VmId;
 use compute::app::rollout::{ObservedReplica, Timers, plan};
 use compute::{Placement, VmRecord, place};
 use metadata::{AppChange, Command};
@@ -15,7 +16,8 @@ pub(super) struct AppPlanner {
 }
 
 impl AppPlanner {
-    pub fn plan(&mut self, view: &View<'_>) -> Vec<Command> {
+    /// Replicas that move `live` need no replacement.
+    pub fn plan(&mut self, view: &View<'_>, live: &BTreeSet<VmId>) -> Vec<Command> {
         let metadata = view.metadata;
         let is_reachable = |node| node == view.me() || view.peers.reachable(node, view.now.mono);
         // A replica that writes to a volume stops before its successor starts, so that must fit somewhere.
@@ -33,7 +35,7 @@ impl AppPlanner {
                 replica,
                 vm,
                 reachable: vm.reporting_node().is_some_and(is_reachable),
-                displaced: metadata.is_displaced(vm) && can_leave(vm),
+                displaced: metadata.is_displaced(vm) && !live.contains(&vm.id) && can_leave(vm),
             });
             let replicas: Vec<_> = observed.collect();
             let mut timers = earlier.remove(&app.id).unwrap_or_default();

@@ -12,6 +12,7 @@ pub(crate) mod key_erasure;
 pub(crate) mod lag;
 pub(crate) mod leases;
 pub(crate) mod membership;
+mod migration_planner;
 pub(crate) mod outbox;
 pub(crate) mod planner;
 mod replica_planner;

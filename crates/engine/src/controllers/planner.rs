@@ -6,6 +6,7 @@ use base::{Millis, Mono, NodeId};
 use metadata::{Command, NodeLifecycle};
 
 use super::membership::left_meta;
+use super::migration_planner::{SILENT_AFTER, plan_migrations};
 use super::replica_planner::ReplicaPlanner;
 use super::vm_planner::{plan_evictions, plan_vms};
 use crate::view::{Action, View};
@@ -62,12 +63,16 @@ impl Planner {
         let is_up = |node: &NodeId| *node == view.me() || view.peers.reachable(*node, view.now.mono);
         let up = view.metadata.nodes.keys().copied().filter(is_up).collect();
         commands.extend(self.replicas.plan(view.metadata, up, DECISIONS_MAX));
-        commands.extend(plan_evictions(view.metadata));
+        let migrations =
+            plan_migrations(view.metadata, |node| !is_up(&node) && self.silence(view, node) >= SILENT_AFTER);
+        commands.extend(plan_evictions(view.metadata, &migrations.live));
         commands.extend(plan_vms(view, DECISIONS_MAX, &mut self.vm_turn));
-        commands.extend(self.apps.plan(view));
+        // A move is checked against the memory of its target when it is applied, so it comes after the assignments.
+        commands.extend(migrations.commands);
+        commands.extend(self.apps.plan(view, &migrations.live));
         commands.extend(self.jobs.plan(view));
         // Services come first, and the tables do not yet show the memory that they were just given.
-        if !commands.iter().any(|command| matches!(command, Command::AssignVm { .. })) {
+        if !commands.iter().any(|command| matches!(command, Command::AssignVm { .. } | Command::MoveVm { .. })) {
             commands.extend(
                 view.metadata
                     .admit_runs(|node| node == view.me() || view.peers.reachable(node, view.now.mono))
@@ -77,21 +82,25 @@ impl Planner {
         commands.into_iter().take(DECISIONS_MAX).map(Action::Propose).collect()
     }
 
+    /// What the leader before this one saw is not known, so the time starts in full.
+    fn silence(&self, view: &View<'_>, node: NodeId) -> Millis {
+        let now = view.now.mono;
+        let watched = now.since(self.since.unwrap_or(now));
+        view.peers.silence(node, now).map_or(watched, |silence| silence.min(watched))
+    }
+
     /// Members that are lost, that are back, or that can be forgotten.
     fn plan_nodes(&mut self, view: &View<'_>) -> Vec<Command> {
         let now = view.now.mono;
-        let since = *self.since.get_or_insert(now);
+        self.since.get_or_insert(now);
         let mut commands = Vec::new();
         for record in view.metadata.nodes.values() {
             let node = record.member.node;
             if node == view.me() {
                 continue;
             }
-            // What the leader before this one saw is not known: the time starts in full.
-            let watched = now.since(since);
-            let silence = view.peers.silence(node, now).map_or(watched, |silence| silence.min(watched));
             match record.lifecycle {
-                NodeLifecycle::Active if silence >= view.config.node_lost_after => {
+                NodeLifecycle::Active if self.silence(view, node) >= view.config.node_lost_after => {
                     mark(Mark::NodeLost);
                     commands.push(Command::NodeLost { node, lost: true });
                 }

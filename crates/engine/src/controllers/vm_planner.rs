@@ -1,21 +1,24 @@
 //! The planner's decisions about VMs.
 
-use base::VmEpoch;
+use std::collections::BTreeSet;
+
 use base::simulation::{Mark, Plant, mark, planted};
+use base::{VmEpoch, VmId};
 use compute::{Placement, VmDesired, VmPhase, VmRecord, place};
 use metadata::{Command, Metadata, NodeLifecycle};
 
 use crate::view::View;
 
-/// Deletes the VMs whose owner's lease has ended, and evicts VMs from nodes that hand over their work.
-pub(super) fn plan_evictions(metadata: &Metadata) -> Vec<Command> {
+/// Deletes the VMs whose owner's lease has ended, and evicts VMs from nodes that hand over their work, except those that
+/// move `live`.
+pub(super) fn plan_evictions(metadata: &Metadata, live: &BTreeSet<VmId>) -> Vec<Command> {
     let mut commands = Vec::new();
     for vm in metadata.vms.values() {
         let orphan = vm.spec.owner().is_some_and(|lease| !metadata.kv.leases.contains_key(&lease));
         if orphan && vm.desired != VmDesired::Deleted {
             commands.push(Command::DeleteOrphanVm { vm: vm.id });
         }
-        if metadata.is_displaced(vm) && !planted(Plant::ReplicaEvicted) {
+        if live.contains(&vm.id) || (metadata.is_displaced(vm) && !planted(Plant::ReplicaEvicted)) {
             continue;
         }
         let Some(assignment) = vm.assignment else { continue };

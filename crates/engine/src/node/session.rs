@@ -29,6 +29,8 @@ pub(crate) struct Session {
     under_way: BTreeSet<u64>,
     retry_at: Option<Mono>,
     node_told: bool,
+    /// The node was last told with its processor, which the cluster takes only from version 5 on.
+    processor_told: bool,
     /// Producer ids given out by this process.
     producer_ids: u64,
 }
@@ -93,15 +95,19 @@ impl Session {
             return None;
         }
         let me = &view.config.me;
+        let tells_processor =
+            me.capabilities.processor.is_some() && view.metadata.cluster_version >= base::ClusterVersion::V5;
         let (name, command) = match self.open {
             Open::No => {
                 self.open = Open::UnderWay;
                 let incarnation = view.config.incarnation;
                 (Internal::OpenSession, Command::OpenSession { node: me.node, incarnation })
             }
-            Open::Yes(_) if !self.node_told => {
+            Open::Yes(_) if !self.node_told || tells_processor != self.processor_told => {
                 self.node_told = true;
+                self.processor_told = tells_processor;
                 let mut member = me.clone();
+                member.capabilities.processor.take_if(|_| !tells_processor);
                 if let Some(known) = view.metadata.nodes.get(&me.node)
                     && member.name.is_empty()
                 {

@@ -37,7 +37,7 @@ pub(crate) struct VmSide {
     current: Current,
     dirty: bool,
     reconciled: u64,
-    /// The VMs that are assigned to this node.
+    /// The VMs that are assigned or moving to this node.
     own: Subset<VmId, VmRecord>,
     /// The index of the tables that those and their leases follow.
     leases_for: u64,
@@ -75,7 +75,7 @@ impl VmSide {
         let mut actions = Vec::new();
         if self.leases_for != view.metadata.applied {
             self.leases_for = view.metadata.applied;
-            self.own.follow(&view.metadata.vms, |vm| vm.is_on(view.me()));
+            self.own.follow(&view.metadata.vms, |vm| vm.is_on(view.me()) || vm.moving_to() == Some(view.me()));
             self.reconciler.leases.follow(view.me(), self.own.values());
         }
         if let Some(starts) = self.reconciler.leases.ask(view.now.mono) {

@@ -101,11 +101,32 @@ pub const BALANCE_RATE: NumberSetting = NumberSetting {
     max: INT_MAX,
     says: "The bytes per second that a node may send, and receive, for balancing.",
 };
+pub const MOVE_RATE: NumberSetting = NumberSetting {
+    key: "vm.move.rate.bytes",
+    default: 256 << 20,
+    min: 1 << 20,
+    max: INT_MAX,
+    says: "The bytes per second that one live move may copy.",
+};
+pub const RELAY_GRACE: NumberSetting = NumberSetting {
+    key: "vm.move.relay.ms",
+    default: 30_000,
+    min: 0,
+    max: INT_MAX,
+    says: "How long a draining node still carries the connections of guests that have left it.",
+};
 pub const BALANCE_ENABLE: &str = "balance.enable";
+pub const DRAIN_LIVE: &str = "vm.move.on.drain";
+pub const CPU_MODEL: &str = "vm.cpu.model";
+pub const CPU_MODEL_OF_HOST: &str = "host";
+const NAME_BYTES_MAX: usize = 63;
+/// The settings that older nodes do not know.
+pub const SINCE_VERSION_5: [&str; 7] =
+    [VOLUME_REPLICAS.key, BALANCE_ENABLE, BALANCE_RATE.key, MOVE_RATE.key, RELAY_GRACE.key, DRAIN_LIVE, CPU_MODEL];
 pub const AUTO_CREATE_TOPICS: &str = "auto.create.topics.enable";
 pub const LOG_LEVEL: &str = "log.level";
 
-const NUMBERS: [&NumberSetting; 12] = [
+const NUMBERS: [&NumberSetting; 14] = [
     &NUM_PARTITIONS,
     &REPLICATION_FACTOR,
     &OFFSETS_RETENTION_MINUTES,
@@ -118,6 +139,8 @@ const NUMBERS: [&NumberSetting; 12] = [
     &TRANSACTIONAL_ID_EXPIRATION,
     &VOLUME_REPLICAS,
     &BALANCE_RATE,
+    &MOVE_RATE,
+    &RELAY_GRACE,
 ];
 
 /// Kafka's names for the same setting in larger units, each with the milliseconds of its unit.
@@ -143,6 +166,7 @@ pub(super) enum Accepts {
     AsTopics(&'static Setting),
     Number(u64, u64),
     Choice(&'static [&'static str]),
+    Name,
 }
 
 /// Why a change of the cluster's settings is refused.
@@ -192,7 +216,21 @@ pub fn all() -> impl Iterator<Item = ClusterSetting> {
         says: "How much every node logs. Overrides the general level in `MUSTER_LOG`.",
         accepts: Accepts::Choice(&["error", "warn", "info", "debug", "trace"]),
     };
-    of_topics.chain([auto_create]).chain(numbers).chain([balance, log_level])
+    let drain_live = ClusterSetting {
+        key: DRAIN_LIVE,
+        value_type: ValueType::Boolean,
+        default: "true".to_owned(),
+        says: "Whether a drain moves guests live. Otherwise it restarts them on other nodes.",
+        accepts: Accepts::Choice(&["true", "false"]),
+    };
+    let cpu_model = ClusterSetting {
+        key: CPU_MODEL,
+        value_type: ValueType::String,
+        default: CPU_MODEL_OF_HOST.to_owned(),
+        says: "The processor model of guests that start under KVM, from `qemu-system-x86_64 -cpu help`.",
+        accepts: Accepts::Name,
+    };
+    of_topics.chain([auto_create]).chain(numbers).chain([drain_live, cpu_model, balance, log_level])
 }
 
 impl ClusterSetting {
@@ -203,6 +241,7 @@ impl ClusterSetting {
             Accepts::AsTopics(setting) => setting.accepted(),
             Accepts::Number(min, max) => format!("whole numbers from {min} to {max}"),
             Accepts::Choice(choices) => choices.join(" or "),
+            Accepts::Name => format!("names of up to {NAME_BYTES_MAX} letters, digits, '.', '_' and '-'"),
         }
     }
 
@@ -218,6 +257,10 @@ impl ClusterSetting {
                 value.parse::<u64>().ok().filter(|number| (min..=max).contains(number)).map(|it| it.to_string())
             }
             Accepts::Choice(choices) => Some(value.to_ascii_lowercase()).filter(|it| choices.contains(&it.as_str())),
+            Accepts::Name => Some(value).filter(|name| {
+                let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
+                is_plain && (1..=NAME_BYTES_MAX).contains(&name.len()) && name != "help"
+            }),
         }
     }
 }

@@ -100,9 +100,13 @@ impl Metadata {
 
     /// A node removes files only for a task, so they get a record of their own with one.
     pub(crate) fn discard_files(&mut self, task: u64, volume: &VolumeRecord, node: NodeId) {
+        self.discard_files_as(format!("discarded.{task}"), task, volume, node);
+    }
+
+    /// Users must not be able to choose `name`.
+    pub(crate) fn discard_files_as(&mut self, name: String, task: u64, volume: &VolumeRecord, node: NodeId) {
         let leftover = VolumeRecord {
-            // Users cannot choose this name.
-            name: format!("discarded.{task}"),
+            name,
             node,
             task: Some(VolumeTask { id: task, change: VolumeChange::Delete }),
             snapshots: Vec::new(),

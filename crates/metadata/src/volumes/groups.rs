@@ -1,6 +1,6 @@
 //! The Raft groups of replicated volumes: how tasks make them, and how VMs get them.
 
-use base::{ErrorCode, GroupId, NodeId, StartId, VmId};
+use base::{ErrorCode, GroupId, NodeId, VmId};
 use compute::{VOLUME_REPLICAS_MAX, VmRecord, VolumeDraft, VolumeGrant, VolumeRecord, VolumeStep};
 
 use super::{Checked, mounts, not_now};
@@ -136,9 +136,9 @@ impl Metadata {
         }
     }
 
-    /// Only a leader serves reads, so leadership follows a VM that has begun a start after `before`.
-    pub(crate) fn lead_volumes_beside(&mut self, vm: VmId, before: StartId) {
-        let Some(vm) = self.vms.get(&vm).filter(|vm| vm.start_id() != before) else { return };
+    /// Only a leader serves reads, so leadership follows a VM that has started or moved.
+    pub(crate) fn lead_volumes_beside(&mut self, vm: VmId) {
+        let Some(vm) = self.vms.get(&vm) else { return };
         let Some(node) = vm.reporting_node() else { return };
         let groups: Vec<_> = vm.volume_grants().iter().map(|grant| grant.group).collect();
         for group in groups {
