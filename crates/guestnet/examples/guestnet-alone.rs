@@ -11,6 +11,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         return Err("usage: guestnet-alone SOCKET PORT".into());
     };
     let config = Config {
+        inherits: false,
         directory: ".".into(),
         epoch: 1,
         incarnation: 1,

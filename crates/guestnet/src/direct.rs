@@ -10,16 +10,19 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::SocketAddrV4;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::StartId;
 use compute::addresses::address_of;
+use minicbor::{Decode, Encode};
 use parking_lot::Mutex;
 use smoltcp::wire::{IpProtocol, TcpPacket};
 use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::guest_link::Presence;
 use crate::limits::CONNECT_WITHIN;
 use crate::packet::{Flow, Packet};
 use crate::protocol::{DirectRequest, Payload, ToDaemon};
@@ -36,31 +39,57 @@ const TCP_HEADER_BYTES_MAX: usize = 60;
 /// Between requests for a new tunnel.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
-/// The queues for the replicas' packets, by the flows as they have the replicas' addresses.
+/// The open connections, by their flows as they have the replicas' addresses.
 #[derive(Default)]
 pub(crate) struct DirectConnections {
-    queues: Mutex<BTreeMap<Flow, queue::Sender>>,
+    open: Mutex<BTreeMap<Flow, Open>>,
     budget: Budget,
+}
+
+struct Open {
+    from_replica: queue::Sender,
+    connection: Arc<Mutex<Connection>>,
+}
+
+/// All there is to know about one of them, so that it can move with its guest.
+#[derive(Clone, Encode, Decode)]
+pub(crate) struct Connection {
+    #[n(0)]
+    pub flow: Flow,
+    #[n(1)]
+    replica: StartId,
+    /// Of the guest's last segment. A reset counts only with the sequence number that it has acknowledged.
+    #[cbor(n(2), with = "minicbor::bytes")]
+    last_header: Vec<u8>,
+    #[n(3)]
+    closing: Closing,
 }
 
 impl DirectConnections {
     /// Takes another VM's packet if it belongs to such a connection, and otherwise returns it.
     pub fn take(&self, flow: Flow, packet: Packet) -> Option<Packet> {
-        match self.queues.lock().get(&flow).filter(|_| packet.protocol == IpProtocol::Tcp) {
-            Some(queue) => self.budget.send_or_drop(queue, packet.bytes),
+        match self.open.lock().get(&flow).filter(|_| packet.protocol == IpProtocol::Tcp) {
+            Some(open) => self.budget.send_or_drop(&open.from_replica, packet.bytes),
             None => return Some(packet),
         }
         None
     }
+
+    pub fn connections(&self) -> Vec<Connection> {
+        self.open.lock().values().map(|open| open.connection.lock().clone()).collect()
+    }
 }
 
 /// How far a connection is from its end.
-#[derive(Default)]
+#[derive(Clone, Default, Encode, Decode)]
 struct Closing {
     /// Of the guest, and of the replica.
+    #[n(0)]
     has_finished: [bool; 2],
+    #[n(1)]
     is_reset: bool,
     /// The replica has sent anything. A guest that gives up before that sends neither a FIN nor a reset.
+    #[n(2)]
     is_answered: bool,
 }
 
@@ -72,6 +101,10 @@ impl Closing {
             self.is_reset |= segment.rst();
         }
         self.is_answered |= side == 1;
+        self.needed_for()
+    }
+
+    fn needed_for(&self) -> Option<Duration> {
         match self.has_finished {
             _ if self.is_reset => Some(Duration::ZERO),
             _ if !self.is_answered => Some(CONNECT_WITHIN),
@@ -87,64 +120,106 @@ pub(crate) async fn run(
     shared: &Shared,
     flow: Flow,
     syn: Packet,
-    mut from_guest: Receiver,
+    from_guest: Receiver,
     replica: StartId,
     tunnel: UnixStream,
 ) {
-    let Some(address) = address_of(replica.vm) else { return shared.send(syn.refusal()).await };
-    let at_replica = Flow { remote: SocketAddrV4::new(address, flow.remote.port()), ..flow };
-    let (queue, mut from_replica) = queue::channel();
-    shared.direct.queues.lock().insert(at_replica, queue);
-    let to_replica =
-        |bytes| shared.uplink.send(&ToDaemon::Packet(replica.vm, Payload { protocol: IpProtocol::Tcp.into(), bytes }));
-    to_replica(syn.bytes.clone());
-    // A reset counts only with the sequence number that the guest has last acknowledged.
-    let mut last_header = syn;
-    let mut closing = Closing::default();
-    let mut ends_at = Some(Instant::now() + CONNECT_WITHIN);
-    let mut replica_ended = std::pin::pin!(until_replica_ends(shared, flow, replica, tunnel));
-    loop {
-        let needed_for = tokio::select! {
-            biased;
-            Some(segment) = from_replica.recv() => {
-                let needed_for = closing.on_segment(1, &segment.bytes);
-                shared.send(Some(Packet { bytes: segment.bytes, ..last_header }.addressed_to_guest())).await;
-                needed_for
-            }
-            segment = from_guest.recv() => {
-                // The router has ended the flow.
-                let Some(segment) = segment else { break };
-                last_header.bytes.clear();
-                last_header.bytes.extend(segment.bytes.iter().take(TCP_HEADER_BYTES_MAX));
-                let needed_for = closing.on_segment(0, &segment.bytes);
-                to_replica(segment.bytes);
-                needed_for
-            }
-            () = &mut replica_ended => break,
-            () = sleep_until(ends_at.unwrap_or_else(Instant::now)), if ends_at.is_some() => break,
-        };
-        ends_at = needed_for.map(|time| Instant::now() + time);
+    // The guest's next network would not know the connection. The guest repeats its SYN.
+    if shared.is_guest_away() {
+        return;
     }
-    shared.direct.queues.lock().remove(&at_replica);
-    if !closing.is_reset && closing.has_finished != [true, true] {
-        shared.send(last_header.refusal()).await;
+    let connection = Connection { flow, replica, last_header: syn.bytes.clone(), closing: Closing::default() };
+    let Some(carrier) = Carrier::register(shared, connection) else { return shared.send(syn.refusal()).await };
+    to_replica(shared, replica, syn.bytes);
+    carrier.run(shared, from_guest, Some(tunnel)).await;
+}
+
+/// Takes over a connection from the guest's former host at once, and returns the task that carries it.
+pub(crate) fn resume(shared: Arc<Shared>, connection: Connection, from_guest: Receiver) -> impl Future<Output = ()> {
+    let carrier = Carrier::register(&shared, connection);
+    async move {
+        if let Some(carrier) = carrier {
+            carrier.run(&shared, from_guest, None).await;
+        }
     }
 }
 
-async fn until_replica_ends(shared: &Shared, flow: Flow, replica: StartId, mut tunnel: UnixStream) {
+fn to_replica(shared: &Shared, replica: StartId, bytes: Vec<u8>) {
+    shared.uplink.send(&ToDaemon::Packet(replica.vm, Payload { protocol: IpProtocol::Tcp.into(), bytes }));
+}
+
+struct Carrier {
+    at_replica: Flow,
+    connection: Arc<Mutex<Connection>>,
+    from_replica: Receiver,
+}
+
+impl Carrier {
+    fn register(shared: &Shared, connection: Connection) -> Option<Carrier> {
+        let remote = SocketAddrV4::new(address_of(connection.replica.vm)?, connection.flow.remote.port());
+        let at_replica = Flow { remote, ..connection.flow };
+        let (queue, from_replica) = queue::channel();
+        let connection = Arc::new(Mutex::new(connection));
+        shared.direct.open.lock().insert(at_replica, Open { from_replica: queue, connection: connection.clone() });
+        Some(Carrier { at_replica, connection, from_replica })
+    }
+
+    async fn run(mut self, shared: &Shared, mut from_guest: Receiver, tunnel: Option<UnixStream>) {
+        let Connection { flow, replica, closing, .. } = self.connection.lock().clone();
+        let segment_of = |bytes| Packet { remote: *flow.remote.ip(), protocol: IpProtocol::Tcp, bytes };
+        let mut ends_at = closing.needed_for().map(|time| Instant::now() + time);
+        let mut replica_ended = std::pin::pin!(until_replica_ends(shared, flow, replica, tunnel));
+        loop {
+            let needed_for = tokio::select! {
+                biased;
+                Some(segment) = self.from_replica.recv() => {
+                    let needed_for = self.connection.lock().closing.on_segment(1, &segment.bytes);
+                    shared.send(Some(segment_of(segment.bytes).addressed_to_guest())).await;
+                    needed_for
+                }
+                segment = from_guest.recv() => {
+                    // The router has ended the flow.
+                    let Some(segment) = segment else { break };
+                    let needed_for = self.connection.lock().on_guest_segment(&segment.bytes);
+                    to_replica(shared, replica, segment.bytes);
+                    needed_for
+                }
+                () = &mut replica_ended => break,
+                () = sleep_until(ends_at.unwrap_or_else(Instant::now)), if ends_at.is_some() => break,
+            };
+            ends_at = needed_for.map(|time| Instant::now() + time);
+        }
+        shared.direct.open.lock().remove(&self.at_replica);
+        let Connection { last_header, closing, .. } = self.connection.lock().clone();
+        // A guest that has moved has taken the connection along.
+        if !closing.is_reset && closing.has_finished != [true, true] && shared.presence() != Presence::Gone {
+            shared.send(segment_of(last_header).refusal()).await;
+        }
+    }
+}
+
+impl Connection {
+    fn on_guest_segment(&mut self, segment: &[u8]) -> Option<Duration> {
+        self.last_header.clear();
+        self.last_header.extend(segment.iter().take(TCP_HEADER_BYTES_MAX));
+        self.closing.on_segment(0, segment)
+    }
+}
+
+async fn until_replica_ends(shared: &Shared, flow: Flow, replica: StartId, mut tunnel: Option<UnixStream>) {
     loop {
-        tunnel.confirm();
-        // Nothing comes but the end.
-        let _ = tunnel.read_u8().await;
-        tunnel = loop {
-            // The replica's last packets may still be on their way.
-            sleep(RETRY_AFTER).await;
-            match tunnels::request(shared, flow, Some(DirectRequest::Resume(replica))).await {
-                Ok((tunnel, _)) => break tunnel,
-                Err(error) if error.kind() == ErrorKind::ConnectionRefused => return,
-                Err(_) => {}
-            }
-        };
+        if let Some(mut tunnel) = tunnel.take() {
+            tunnel.confirm();
+            // Nothing comes but the end.
+            let _ = tunnel.read_u8().await;
+        }
+        // The replica's last packets may still be on their way.
+        sleep(RETRY_AFTER).await;
+        match tunnels::request(shared, flow, Some(DirectRequest::Resume(replica))).await {
+            Ok((granted, _)) => tunnel = Some(granted),
+            Err(error) if error.kind() == ErrorKind::ConnectionRefused => return,
+            Err(_) => {}
+        }
     }
 }
 

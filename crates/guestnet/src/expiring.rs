@@ -35,6 +35,11 @@ impl<K: Ord + Copy, V> Expiring<K, V> {
         self.entries.iter().map(|(key, (until, value))| (key, *until, value))
     }
 
+    /// The same, beginning with the entry that expires last.
+    pub fn newest_first(&self) -> impl Iterator<Item = (&K, Duration, &V)> {
+        self.order.iter().rev().map(|(until, key)| (key, *until, &self.entries[key].1))
+    }
+
     /// Returns the value unless it had expired.
     pub fn remove(&mut self, key: &K, now: Duration) -> Option<V> {
         let (until, value) = self.entries.remove(key)?;

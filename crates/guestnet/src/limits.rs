@@ -34,6 +34,8 @@ pub const DNS_MESSAGE_BYTES_MAX: u16 = 1_232;
 /// Datagrams of which only some fragments have arrived.
 pub const REASSEMBLIES_MAX: usize = 16;
 pub const REASSEMBLE_WITHIN: Duration = Duration::from_secs(15);
+/// Connections that a guest keeps on its earlier hosts. Those of the oldest relays are given up first.
+pub const RELAYED_FLOWS_MAX: usize = 8_192;
 /// Bytes that one sender may have waiting in queues.
 pub const QUEUED_BYTES_MAX: usize = 1 << 20;
 /// Packets in one queue, of all its senders.

@@ -1,30 +1,33 @@
 //! [`Network`]: binds the sockets of a guest's network, and runs its tasks.
 
 use std::fs::{File, Permissions};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read};
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use base::{VmEpoch, VmIncarnation};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
-use tokio::io::AsyncWriteExt;
 use tokio::net::UnixStream;
-use tokio::net::unix::OwnedWriteHalf;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use crate::limits::{BATCH_BYTES, GUEST_QUEUE};
+use crate::guest_link::{Presence, write_frames};
+use crate::limits::GUEST_QUEUE;
 use crate::policy::Policy;
 use crate::publish::{self, Listener, Ports};
-use crate::router::Router;
+use crate::router::{Legacy, Router};
 use crate::shared::Shared;
 use crate::tunnels::{self, Tunnels};
 use crate::uplink::{self, Uplink};
 use crate::{protocol, queue};
+
+/// In the directory of a guest that moves here. The daemon fills it with the state of the guest's former network.
+pub const LEGACY_FILE: &str = "network.legacy";
 
 /// The network of one start of a VM.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -43,6 +46,8 @@ pub struct Config {
     pub egress: Option<Vec<String>>,
     /// In place of those in /etc/resolv.conf.
     pub name_servers: Option<Vec<SocketAddr>>,
+    /// The guest moves here, and [`LEGACY_FILE`] is filled before the network runs.
+    pub inherits: bool,
 }
 
 /// A network whose sockets are bound. Clients can connect already, and wait until it runs.
@@ -52,6 +57,8 @@ pub struct Network {
     pub(crate) published: Vec<Listener>,
     daemon: UnixListener,
     tunnels: UnixListener,
+    legacy: Option<File>,
+    is_relay: Arc<AtomicBool>,
 }
 
 impl Network {
@@ -74,7 +81,14 @@ impl Network {
         // If this fails, connections are refused earlier than the limits say.
         let maximum = getrlimit(Resource::Nofile).maximum;
         let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
-        Ok(Network { config, policy, published, daemon, tunnels })
+        let legacy = config.inherits.then(|| File::create_new(config.directory.join(LEGACY_FILE))).transpose()?;
+        Ok(Network { config, policy, published, daemon, tunnels, legacy, is_relay: Arc::default() })
+    }
+
+    /// Becomes true when the guest has moved away. The network then outlives its hypervisor, for the sake of its connections.
+    #[must_use]
+    pub fn is_relay(&self) -> Arc<AtomicBool> {
+        self.is_relay.clone()
     }
 
     /// # Errors
@@ -83,19 +97,25 @@ impl Network {
         Ports::of(&self.published)
     }
 
-    /// Serves the guest at the other end of `frames`, a socket of QEMU's `-netdev socket`, until that is closed.
+    /// Serves the guest at the other end of `frames`, a socket of QEMU's `-netdev socket`, until that is closed. If the guest
+    /// moves away, it runs until its last connection has ended.
     ///
     /// # Errors
     /// If the hypervisor does not keep to the framing.
     pub async fn run(self, frames: UnixStream) -> io::Result<()> {
         let (reader, writer) = frames.into_split();
-        let (to_guest, for_guest) = mpsc::channel(GUEST_QUEUE);
+        let (to_guest, mut for_guest) = mpsc::channel(GUEST_QUEUE);
         let (arrivals, arrived) = mpsc::channel(GUEST_QUEUE);
         let (to_daemon, for_daemon) = queue::channel();
         let tunnels = Tunnels::new(VmIncarnation(self.config.incarnation));
         let shared =
             Arc::new(Shared::new(to_guest, Uplink::new(to_daemon), self.policy, tunnels, self.config.name_servers));
         let mut tasks = JoinSet::new();
+        let mut router = Router::new(shared.clone());
+        if let Some(file) = self.legacy {
+            router.inherit(read_legacy(file)?, &mut tasks);
+        }
+        let ports = Ports::of(&self.published)?;
         publish::serve(self.published, &arrivals, &mut tasks)?;
         let daemon = tokio::net::UnixListener::from_std(self.daemon)?;
         tasks.spawn(uplink::serve(shared.clone(), daemon, VmEpoch(self.config.epoch), for_daemon));
@@ -104,12 +124,28 @@ impl Network {
             tokio::net::UnixListener::from_std(self.tunnels)?,
             arrivals.clone(),
         ));
-        tasks.spawn(write_frames(for_guest, writer));
-        match Router::new(shared).run(reader, arrived).await {
-            Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => Ok(()),
-            ended => ended,
-        }
+        let mut writing = JoinSet::new();
+        let presence = shared.presence.subscribe();
+        writing.spawn(async move { (write_frames(&mut for_guest, writer, presence).await, for_guest) });
+        let departure = match router.run(reader, arrived).await {
+            Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => {
+                return Ok(());
+            }
+            ended => ended?,
+        };
+        self.is_relay.store(true, Ordering::SeqCst);
+        shared.presence.send_replace(Presence::Gone);
+        tasks.shutdown().await;
+        ports.close();
+        let (recorded, for_guest) = writing.join_next().await.expect("it was spawned above")?;
+        router.relay(departure, recorded, for_guest).await
     }
+}
+
+fn read_legacy(mut file: File) -> io::Result<Legacy> {
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes)?;
+    wire::decode(&bytes).map_err(io::Error::other)
 }
 
 fn listen(directory: &Path, name: &str) -> io::Result<UnixListener> {
@@ -121,18 +157,4 @@ fn listen(directory: &Path, name: &str) -> io::Result<UnixListener> {
     std::fs::set_permissions(&path, Permissions::from_mode(0o600))?;
     listener.set_nonblocking(true)?;
     Ok(listener)
-}
-
-/// Ends when the hypervisor is gone, which the reader notices too.
-pub(crate) async fn write_frames(mut queue: mpsc::Receiver<Vec<u8>>, mut writer: OwnedWriteHalf) {
-    while let Some(mut batch) = queue.recv().await {
-        while batch.len() < BATCH_BYTES
-            && let Ok(more) = queue.try_recv()
-        {
-            batch.extend_from_slice(&more);
-        }
-        if writer.write_all(&batch).await.is_err() {
-            return;
-        }
-    }
 }

@@ -3,6 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 pub(crate) use compute::addresses::{address_of, vm_at};
+use minicbor::{Decode, Encode};
 use smoltcp::phy::ChecksumCapabilities;
 use smoltcp::wire::{
     IPV4_HEADER_LEN, Icmpv4DstUnreachable, Icmpv4Packet, IpProtocol, Ipv4Packet, Ipv4Repr, TCP_HEADER_LEN, TcpPacket,
@@ -25,18 +26,25 @@ const ICMP_HEADER_LEN: usize = 8;
 /// How much of a datagram's payload an ICMP error quotes (RFC 792).
 const QUOTED_BYTES: usize = 8;
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
+#[cbor(index_only)]
 pub(crate) enum Transport {
+    #[n(0)]
     Tcp,
+    #[n(1)]
     Udp,
+    #[n(2)]
     Ping,
 }
 
 /// A connection, or datagrams that belong together. For ping, `guest_port` is the identifier and the other port is 0.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
 pub(crate) struct Flow {
+    #[n(0)]
     pub transport: Transport,
+    #[n(1)]
     pub remote: SocketAddrV4,
+    #[n(2)]
     pub guest_port: u16,
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use compute::addresses::{app_at, is_internal, node_at, resolve_cluster_host};
 pub(crate) use compute::is_closed_to_guests as is_forbidden;
 use compute::{EgressHosts, EgressRule, Protocol};
+use minicbor::{Decode, Encode};
 
 use crate::expiring::Expiring;
 use crate::limits::{ANSWERED_FLOWS_MAX, LEARNED_ADDRESSES_MAX, LEARNED_FOR};
@@ -22,6 +23,24 @@ pub(crate) enum Verdict {
     Refuse,
     /// Only the daemon can tell. The packet is dropped, and the guest will send it again.
     Defer,
+}
+
+/// So many of the newest flows of each kind, and names of so many bytes, go along when the guest moves.
+const MEMORY_FLOWS_MAX: usize = 8_192;
+const MEMORY_NAME_BYTES_MAX: usize = 256 << 10;
+
+/// What a policy has learned while its guest ran. The oldest entries come first.
+#[derive(Encode, Decode)]
+pub(crate) struct Memory {
+    #[n(0)]
+    guard: Option<Guard>,
+    /// Each with the seconds that it has left.
+    #[n(1)]
+    resolved: Vec<(String, Ipv4Addr, u64)>,
+    #[n(2)]
+    answerable: Vec<Flow>,
+    #[n(3)]
+    opened: Vec<Flow>,
 }
 
 pub(crate) struct Policy {
@@ -139,10 +158,51 @@ impl Policy {
             (false, true) => return,
             (false, false) => ttl.max(LEARNED_FOR),
         };
+        self.learn(name, address, now + lifetime);
+    }
+
+    fn learn(&mut self, name: &str, address: Ipv4Addr, until: Duration) {
         let hash = name.bytes().fold(0_u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
-        self.resolved.insert((hash, address), name.to_owned(), now + lifetime);
+        self.resolved.insert((hash, address), name.to_owned(), until);
         for index in rules_for(self.egress.as_deref(), name) {
-            self.learned.insert((index, address), (), now + lifetime);
+            self.learned.insert((index, address), (), until);
+        }
+    }
+
+    pub fn memory(&self, now: Duration) -> Memory {
+        let newest = |flows: &Expiring<Flow, ()>| {
+            let mut flows: Vec<_> = flows.newest_first().map(|(flow, ..)| *flow).take(MEMORY_FLOWS_MAX).collect();
+            flows.reverse();
+            flows
+        };
+        let mut name_bytes = 0;
+        let names = self.resolved.newest_first().take_while(|(_, _, name)| {
+            name_bytes += name.len();
+            name_bytes <= MEMORY_NAME_BYTES_MAX
+        });
+        let left = |until: Duration| until.saturating_sub(now).as_secs();
+        let mut resolved: Vec<_> =
+            names.map(|((_, address), until, name)| (name.clone(), *address, left(until))).collect();
+        resolved.reverse();
+        Memory {
+            guard: self.guard.clone(),
+            resolved,
+            answerable: newest(&self.answerable),
+            opened: newest(&self.opened),
+        }
+    }
+
+    /// Takes over what the policy on the guest's former host had learned.
+    pub fn recall(&mut self, now: Duration, memory: Memory) {
+        self.guard = memory.guard;
+        for (name, address, seconds) in memory.resolved {
+            // A name that has expired still keeps its open flows allowed.
+            self.learn(&name, address, now + Duration::from_secs(seconds).clamp(Duration::from_nanos(1), FOR_EVER));
+        }
+        for (table, flows) in [(&mut self.answerable, memory.answerable), (&mut self.opened, memory.opened)] {
+            for (age, flow) in (0..).zip(flows) {
+                table.insert(flow, (), FOR_EVER + Duration::from_nanos(age));
+            }
         }
     }
 

@@ -88,6 +88,48 @@ pub enum Tunnel {
     /// nothing, and only counts as a connection of the replica.
     #[n(2)]
     Direct(#[n(0)] u64, #[n(1)] StartId),
+    /// The guest begins to move away. The tunnel then carries [`ToRelay`] and [`FromRelay`].
+    #[n(3)]
+    Depart,
+    /// The tunnel leads to the relay that the move with this id has left behind.
+    #[n(4)]
+    Relay(#[n(0)] u64),
+}
+
+/// To the network on the source of a move: from its daemon, and later from the guest's new network.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub enum ToRelay {
+    /// The guest is halted for the move with this id. Answered with [`FromRelay::Legacy`].
+    #[n(0)]
+    Halted(#[n(0)] u64),
+    /// The guest has gone. Answered with [`FromRelay::Released`], after which the hypervisor may end.
+    #[n(1)]
+    Release,
+    /// A TCP segment that the guest sends to this address.
+    #[n(2)]
+    Segment(#[n(0)] Ipv4Addr, #[cbor(n(1), with = "minicbor::bytes")] Vec<u8>),
+    /// Resets the connection between this address and this port of the guest.
+    #[n(3)]
+    Reset(#[n(0)] SocketAddrV4, #[n(1)] u16),
+    /// Resets all connections.
+    #[n(4)]
+    End,
+}
+
+/// From the network on the source of a move.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub enum FromRelay {
+    /// The content of the target's [`LEGACY_FILE`](crate::LEGACY_FILE).
+    #[n(0)]
+    Legacy(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
+    #[n(1)]
+    Released,
+    /// For the guest, each with its length.
+    #[n(2)]
+    Frames(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
+    /// It has no connection left.
+    #[n(3)]
+    Ended,
 }
 
 /// From the daemon.

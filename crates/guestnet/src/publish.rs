@@ -30,6 +30,8 @@ pub(crate) enum Arrival {
     Datagram(Client, Arc<UdpPort>, Vec<u8>),
     /// A client of an app, through the daemon.
     Tunnel(Client, Protocol, tokio::net::UnixStream, OwnedSemaphorePermit),
+    /// The daemon announces a move.
+    Departure(tokio::net::UnixStream),
 }
 
 pub(crate) enum Listener {
@@ -92,6 +94,15 @@ impl Ports {
         self.udp.iter().for_each(|socket| socket.close());
         pause();
         self.reopen().map_err(|error| io::Error::other(format!("cannot publish a port again after a pause: {error}")))
+    }
+
+    /// Gives up the ports for good. The connections that were accepted go on.
+    pub(crate) fn close(&self) {
+        for socket in &self.tcp {
+            // It fails only if the socket does not listen.
+            let _ = rustix::net::shutdown(socket, rustix::net::Shutdown::Read);
+        }
+        self.udp.iter().for_each(|socket| socket.close());
     }
 
     fn reopen(&self) -> io::Result<()> {

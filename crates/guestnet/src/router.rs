@@ -1,5 +1,7 @@
 //! Hands each packet of the guest to its flow, and starts a task for each new flow that the policy allows.
 
+mod migration;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddrV4};
@@ -14,15 +16,17 @@ use tokio::net::unix::OwnedReadHalf;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinSet;
 
+pub(crate) use self::migration::{Departure, Legacy};
 use crate::ethernet::{Ethernet, Received, next_frame};
 use crate::expiring::Expiring;
+use crate::guest_link::Presence;
 use crate::limits::{
     ANSWERED_FLOWS_MAX, BATCH_BYTES, DATAGRAM_IDLE, DATAGRAM_SOCKETS_MAX, OUTBOUND_CONNECTIONS_MAX, PANICS_MAX,
     QUERIES_MAX,
 };
 use crate::packet::{Flow, GATEWAY, MTU, Packet, Transport, vm_at};
 use crate::policy::{Verdict, is_forbidden};
-use crate::protocol::{Payload, ToDaemon};
+use crate::protocol::{Payload, ToDaemon, ToRelay};
 use crate::publish::{Arrival, Client};
 use crate::queue::{self, Budget};
 use crate::shared::{Shared, is_local};
@@ -57,6 +61,7 @@ pub(crate) struct Router {
     datagram_budget: Budget,
     outbound_places: Arc<Semaphore>,
     query_places: Arc<Semaphore>,
+    departure: Option<Departure>,
 }
 
 impl Router {
@@ -73,12 +78,19 @@ impl Router {
             datagram_budget: Budget::default(),
             outbound_places: Arc::new(Semaphore::new(OUTBOUND_CONNECTIONS_MAX)),
             query_places: Arc::new(Semaphore::new(QUERIES_MAX)),
+            departure: None,
         }
     }
 
-    pub async fn run(mut self, mut frames: OwnedReadHalf, mut arrivals: mpsc::Receiver<Arrival>) -> io::Result<()> {
+    /// Succeeds when the guest has moved away.
+    pub async fn run(
+        &mut self,
+        mut frames: OwnedReadHalf,
+        mut arrivals: mpsc::Receiver<Arrival>,
+    ) -> io::Result<Departure> {
         let (mut ethernet, mut buffer, mut panics) = (Ethernet::new(), Vec::with_capacity(BATCH_BYTES), 0);
         while panics < PANICS_MAX {
+            let arrivals = Some(&mut arrivals).filter(|_| !self.shared.is_guest_away());
             tokio::select! {
                 // What has ended is cleared away before more can begin.
                 biased;
@@ -87,7 +99,23 @@ impl Router {
                     Err(_) => panics += 1,
                 },
                 () = self.shared.policy_changed.notified() => self.end_forbidden_flows(),
-                input = next_input(&mut frames, &mut buffer, &mut arrivals) => match input? {
+                order = next_order(&mut self.departure) => match order {
+                    Some(ToRelay::Halted(id)) => {
+                        self.shared.presence.send_replace(Presence::Halted);
+                        // The guest's last frames may open connections.
+                        while buffer.len() < BATCH_BYTES && frames.try_read_buf(&mut buffer).is_ok_and(|count| count > 0) {
+                            self.on_frames(&mut ethernet, &mut buffer).await;
+                        }
+                        self.bequeath(id).await;
+                    }
+                    Some(ToRelay::Release) => return Ok(self.departure.take().expect("the order came from it")),
+                    Some(_) => {}
+                    None => {
+                        self.departure = None;
+                        self.shared.presence.send_replace(Presence::Here);
+                    }
+                },
+                input = next_input(&mut frames, &mut buffer, arrivals) => match input? {
                     Some(arrival) => self.on_arrival(arrival).await,
                     None => self.on_frames(&mut ethernet, &mut buffer).await,
                 },
@@ -134,8 +162,11 @@ impl Router {
             _ if packet.is_error() => {}
             Transport::Tcp => match self.connections.get(&flow) {
                 Some(connection) => self.segment_budget.send(&connection.segments, packet.bytes).await,
-                None if packet.is_opening() && packet.bytes.len() < MTU => return self.on_syn(flow, packet),
-                None => return packet.refusal(),
+                None => {
+                    let packet = self.shared.relays.take(flow, packet)?;
+                    let is_syn = packet.is_opening() && packet.bytes.len() < MTU;
+                    return if is_syn { self.on_syn(flow, packet) } else { packet.refusal() };
+                }
             },
             Transport::Udp if flow.is_to_name_server() => self.on_query(flow, packet),
             Transport::Udp => {
@@ -217,6 +248,10 @@ impl Router {
 
     async fn on_arrival(&mut self, arrival: Arrival) {
         match arrival {
+            Arrival::Departure(stream) => {
+                self.departure = Some(Departure::new(stream));
+                self.shared.presence.send_replace(Presence::Leaving);
+            }
             Arrival::Connection(client, stream, place) => self.connect_to_guest(client, stream, place),
             Arrival::Tunnel(client, Protocol::Tcp, stream, place) => self.connect_to_guest(client, stream, place),
             Arrival::Tunnel(client, Protocol::Udp, stream, place) => {
@@ -269,7 +304,7 @@ impl Router {
             let flow =
                 Flow { transport, remote: SocketAddrV4::new(address, self.client_port), guest_port: client.guest_port };
             let used = self.connections.contains_key(&flow) || self.datagrams.contains_key(&flow);
-            if !used && self.clients.get(&flow, self.shared.now()).is_none() {
+            if !used && !self.shared.relays.has(flow) && self.clients.get(&flow, self.shared.now()).is_none() {
                 return flow;
             }
         }
@@ -279,6 +314,11 @@ impl Router {
         let until = self.shared.now() + DATAGRAM_IDLE;
         self.clients.insert(flow, (client, socket), until);
         self.client_flows.insert(client, flow, until);
+    }
+
+    fn forget_clients(&mut self) {
+        self.clients = Expiring::new(ANSWERED_FLOWS_MAX);
+        self.client_flows = Expiring::new(ANSWERED_FLOWS_MAX);
     }
 
     fn decide(&self, flow: Flow) -> Verdict {
@@ -307,9 +347,18 @@ impl Router {
             }
         };
         self.connections.retain(|flow, connection| !connection.outbound || may_continue(flow));
+        self.shared.relays.end_forbidden(may_continue);
         self.datagrams.retain(
             |flow, known| if known.outbound { may_continue(flow) } else { !policy.is_guarded(*flow, is_local) },
         );
+    }
+}
+
+/// None once the daemon has closed its connection. Cancel safe.
+async fn next_order(departure: &mut Option<Departure>) -> Option<ToRelay> {
+    match departure {
+        Some(departure) => departure.orders.recv().await,
+        None => std::future::pending().await,
     }
 }
 
@@ -317,13 +366,13 @@ impl Router {
 async fn next_input(
     frames: &mut OwnedReadHalf,
     buffer: &mut Vec<u8>,
-    arrivals: &mut mpsc::Receiver<Arrival>,
+    arrivals: Option<&mut mpsc::Receiver<Arrival>>,
 ) -> io::Result<Option<Arrival>> {
     if buffer.len() >= BATCH_BYTES {
         return Err(io::Error::other(format!("the hypervisor sent a frame of more than {BATCH_BYTES} bytes")));
     }
     tokio::select! {
-        Some(arrival) = arrivals.recv() => Ok(Some(arrival)),
+        Some(arrival) = async { arrivals?.recv().await } => Ok(Some(arrival)),
         read = frames.read_buf(buffer) => if read? == 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(None) },
     }
 }

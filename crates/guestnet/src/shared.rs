@@ -7,14 +7,16 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore, mpsc};
+use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use tokio::time::Instant;
 
 use crate::direct::DirectConnections;
 use crate::ethernet;
+use crate::guest_link::Presence;
 use crate::limits::{LARGE_CONNECTIONS_MAX, WIDE_CONNECTIONS_MAX};
 use crate::packet::{GUEST, Packet};
 use crate::policy::Policy;
+use crate::relays::Relays;
 use crate::tunnels::Tunnels;
 use crate::uplink::Uplink;
 
@@ -24,6 +26,8 @@ pub(crate) struct Shared {
     pub uplink: Uplink,
     pub tunnels: Tunnels,
     pub direct: DirectConnections,
+    pub relays: Relays,
+    pub presence: watch::Sender<Presence>,
     pub name_servers: Option<Vec<SocketAddr>>,
     pub large_buffers: Semaphore,
     pub wide_buffers: Semaphore,
@@ -47,6 +51,8 @@ impl Shared {
             name_servers,
             tunnels,
             direct: DirectConnections::default(),
+            relays: Relays::default(),
+            presence: watch::Sender::default(),
             large_buffers: Semaphore::new(LARGE_CONNECTIONS_MAX),
             wide_buffers: Semaphore::new(WIDE_CONNECTIONS_MAX),
             policy_changed: Notify::new(),
@@ -58,6 +64,15 @@ impl Shared {
 
     pub fn now(&self) -> Duration {
         self.started.elapsed()
+    }
+
+    pub fn presence(&self) -> Presence {
+        *self.presence.borrow()
+    }
+
+    /// Whether another network may have taken over the guest's state.
+    pub fn is_guest_away(&self) -> bool {
+        matches!(self.presence(), Presence::Halted | Presence::Gone)
     }
 
     pub fn frames(&self, packet: &Packet) -> Vec<u8> {

@@ -91,6 +91,8 @@ async fn connected<S>(
     };
     match connected {
         Ok(stream) => return Some(stream),
+        // The guest repeats its SYN on its new host.
+        Err(_) if shared.is_guest_away() => {}
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => shared.send(syn.refusal()).await,
         Err(_) => shared.send(Some(syn.unreachable(Icmpv4DstUnreachable::HostUnreachable))).await,
     }

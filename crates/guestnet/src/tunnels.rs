@@ -109,6 +109,12 @@ pub(crate) async fn serve(shared: Arc<Shared>, listener: UnixListener, arrivals:
                     return;
                 }
             }
+            Tunnel::Depart => {
+                if arrivals.send(Arrival::Departure(stream)).await.is_err() {
+                    return;
+                }
+            }
+            Tunnel::Relay(id) => shared.relays.on_call(id, stream),
             Tunnel::Accept(id) => shared.tunnels.answer(id, Some((stream, None))),
             Tunnel::Direct(id, replica) => shared.tunnels.answer(id, Some((stream, Some(replica)))),
         }

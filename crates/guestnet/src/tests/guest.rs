@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 
 use crate::endpoint::Endpoint;
 use crate::ethernet::{Ethernet, frames};
-use crate::network::write_frames;
+use crate::guest_link::write_frames;
 use crate::packet::{Flow, GUEST, MTU, Packet, udp_datagram};
 use crate::policy::Policy;
 use crate::publish::Listener;
@@ -55,6 +55,7 @@ impl Guest {
             publish: Vec::new(),
             egress,
             name_servers,
+            inherits: false,
         };
         let mut network = Network::bind(config).unwrap();
         let [tcp, udp] = [Protocol::Tcp, Protocol::Udp].map(|protocol| {
@@ -67,8 +68,10 @@ impl Guest {
         });
         let (near, far) = UnixStream::pair().unwrap();
         let (reader, writer) = near.into_split();
-        let ((frames, outgoing), (packets, incoming)) = (mpsc::channel(8), mpsc::channel(1_000));
-        tokio::spawn(write_frames(outgoing, writer));
+        let ((frames, mut outgoing), (packets, incoming)) = (mpsc::channel(8), mpsc::channel(1_000));
+        tokio::spawn(async move {
+            write_frames(&mut outgoing, writer, tokio::sync::watch::channel(Default::default()).1).await
+        });
         tokio::spawn(read_packets(reader, packets));
         let shared =
             Arc::new(Shared::new(frames, Uplink::new(queue::channel().0), Policy::new(None), Default::default(), None));
