@@ -36,6 +36,7 @@ fn offer(found: &Result<Hypervisor, DetectError>) -> VmHost {
     VmHost {
         hypervisors: found.iter().map(ToString::to_string).collect(),
         accelerator: found.as_ref().map(|found| found.accelerator.to_string()).unwrap_or_default(),
+        processor: vmm::processor().to_owned(),
         without_kvm: match found {
             Ok(found) if found.accelerator == Accelerator::Kvm => None,
             Ok(found) => Some(found.accelerator_reason.clone()),
@@ -59,6 +60,8 @@ pub(crate) fn measure(data_dir: &Path, hypervisor: Option<&Hypervisor>) -> Capab
         hypervisors: hypervisor.iter().map(ToString::to_string).collect(),
         accelerator: hypervisor.map(|found| found.accelerator.to_string()).unwrap_or_default(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
+        // The core adds it once the cluster takes it.
+        processor: None,
     }
 }
 

@@ -15,6 +15,7 @@ use crate::backend::{
     AGENT_SOCKET, CONSOLE_SOCKET, Control, ControlCommand, ControlError, PID_FILE, connect_socket, qemu,
 };
 use crate::console::LineSplitter;
+use crate::disks::Standby;
 use crate::launch::{Connections, Host, open, token};
 use crate::leftover::end_shim;
 use crate::process::{Held, Process};
@@ -78,7 +79,7 @@ async fn try_adopt(host: &Host, mut record: Record) -> io::Result<Found> {
     match connected {
         Ok(connections) => {
             record.process = Some(process.identity.clone());
-            host.volumes.exports.serve(&directory, &record.exports);
+            host.volumes.exports.serve(&directory, &record.exports, Standby::default());
             let name = record.hypervisor.clone();
             Ok(Found::Alive(Box::new(Running::new(host, record, name, true, process, connections))))
         }
@@ -134,7 +135,9 @@ async fn reconnect(directory: PathBuf, mut pauses: watch::Receiver<bool>, mut li
             && let Ok(mut agent) = connect_socket(&directory, AGENT_SOCKET).await
         {
             // The previous daemon ended just before the guest began or while it was saved, or a write found the disk full.
-            if matches!(status.as_str(), "prelaunch" | "paused" | "postmigrate" | "io-error") {
+            // A guest that it has handed over waits for the cluster's decision.
+            let is_stopped = matches!(status.as_str(), "prelaunch" | "paused" | "postmigrate" | "io-error");
+            if is_stopped && !crate::migration::is_halted(&directory) {
                 control.request(ControlCommand::Resume);
             }
             tokio::spawn(async move { tokio::io::copy_bidirectional(&mut link, &mut agent).await });

@@ -31,6 +31,8 @@ pub struct StartVm {
     pub is_resumed: bool,
     /// Those of its volumes that are replicated.
     pub volumes: Vec<compute::VolumeGrant>,
+    /// Set if the guest may be moved to another host.
+    pub mobility: Option<compute::migration::Mobility>,
 }
 
 /// One thing that happened to one VM. Events of a VM come in the order in which they happened.
@@ -111,6 +113,8 @@ pub enum VmEventKind {
     },
     /// [`Vmm::remove`](crate::Vmm::remove) is done: nothing of the VM is left on this host. Last event of the VM.
     Removed,
+    /// About the move with this id.
+    Migration { id: u64, report: compute::migration::MigrationReport },
 }
 
 /// Why a VM ended without having been told to stop. The cluster stores its text, so no variant may be renamed.

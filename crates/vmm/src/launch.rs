@@ -25,11 +25,14 @@ use crate::backend::{
 use crate::confinement::cgroup::{self, Cgroup};
 use crate::confinement::{self, Restriction, user};
 use crate::detect::{DetectError, HypervisorCheck};
-use crate::disks::{self, Disk};
+use crate::disks::{self, Disk, Standby};
 use crate::error::SourceError;
 use crate::event::{Accelerator, Hypervisor, StartVm};
 use crate::image::{BootFiles, IMAGE_MINIMAL, ImageStore, Progress};
 use crate::leases::Leases;
+use crate::migration::machine::{self, Machine as RecordedMachine};
+use crate::migration::target::Incoming;
+use crate::migration::{HALTED_FILE, Migrations};
 use crate::process::Process;
 use crate::record::{self, Record};
 use crate::running::Running;
@@ -62,6 +65,7 @@ pub(crate) struct Host {
     pub(crate) leases: Leases,
     pub(crate) secrets: crate::guest::Secrets,
     pub(crate) guests: crate::guest::Guests,
+    pub(crate) migrations: Migrations,
 }
 
 impl Host {
@@ -99,8 +103,21 @@ impl Drop for Launch<'_> {
     }
 }
 
-/// Starts the VM that `spec` describes. On failure nothing is left running, and the error says why.
-pub(crate) async fn launch(host: &Host, spec: &StartVm, progress: Progress) -> Result<Running, LaunchError> {
+/// Where a hypervisor gets the state of its guest.
+enum Origin<'a> {
+    Boot,
+    Template(SavedState),
+    Move(&'a mut Incoming, &'a [Disk]),
+}
+
+/// Starts the VM that `spec` describes, or continues its `incoming` guest. On failure nothing is left running, and the error
+/// says why.
+pub(crate) async fn launch(
+    host: &Host,
+    spec: &StartVm,
+    progress: Progress,
+    mut incoming: Option<&mut Incoming>,
+) -> Result<Running, LaunchError> {
     let hypervisor = host.hypervisor().await?;
     let cpus_max = match hypervisor.accelerator {
         Accelerator::Kvm => VM_CPUS_MAX,
@@ -110,15 +127,16 @@ pub(crate) async fn launch(host: &Host, spec: &StartVm, progress: Progress) -> R
         return Err(LaunchError::TooManyCpus { hypervisor, max: cpus_max, requested: spec.cpus });
     }
     let template = spec.options.as_deref().and_then(VmOptions::template);
-    template.map_or(Ok(()), |template| crate::template::check_platform(template, &hypervisor))?;
+    let loaded = template.filter(|_| incoming.is_none());
+    loaded.map_or(Ok(()), |template| crate::template::check_platform(template, &hypervisor))?;
     let directory = &host.directory(spec.id);
     clear(directory).map_err(LaunchError::io("clear the directory"))?;
     crate::guest::setup::save(directory, spec, &host.node, &host.secrets).await?;
     let image = fetch_image(host, spec, &progress).await?;
-    let (boot, disks) = prepare(host, spec, image.as_deref(), progress).await?;
+    let (boot, disks) = prepare(host, spec, image.as_deref(), progress, incoming.as_deref_mut()).await?;
     let template_file = template.and(image.as_deref());
     template_file.map_or(Ok(()), crate::template::allow_mapping).map_err(LaunchError::io("open the template"))?;
-    let saved = match template.zip(template_file) {
+    let saved = match loaded.zip(template_file) {
         Some((template, file)) => {
             Some(SavedState::read(template, file).await.map_err(LaunchError::io("read the template"))?)
         }
@@ -129,7 +147,20 @@ pub(crate) async fn launch(host: &Host, spec: &StartVm, progress: Progress) -> R
         Some(saved) => saved.has_rtc(),
         None => spec.cluster_version >= ClusterVersion::V5 || hypervisor.accelerator == Accelerator::Tcg,
     };
+    let replayed = incoming.as_ref().map(|incoming| incoming.machine().clone());
+    let (memory_padding, cpu_model) = match (&replayed, template, &spec.mobility) {
+        (Some(machine), ..) => (machine.memory_padding, machine.cpu_model.clone()),
+        (None, Some(template), _) => (template.memory_padding.unwrap_or(0), template.cpu_model.clone()),
+        (None, None, Some(mobility)) => {
+            let cpu_model = mobility.cpu_model.clone().filter(|_| hypervisor.accelerator == Accelerator::Kvm);
+            (machine::padding_for(&machine::platform(&hypervisor)), cpu_model)
+        }
+        (None, None, None) => (0, None),
+    };
     let guest = Guest {
+        memory_padding,
+        cpu_model: cpu_model.as_deref(),
+        replayed: replayed.as_ref().map(|machine| &machine.hardware[..]),
         directory,
         rtc,
         token: &token(spec.id, spec.epoch, spec.incarnation),
@@ -155,7 +186,11 @@ pub(crate) async fn launch(host: &Host, spec: &StartVm, progress: Progress) -> R
         Some(options) => launch.spawn_under_shim(guest, options, log).await?,
         None => launch.spawn(&guest, log)?,
     };
-    let running = launch.begin(host, process, saved).await;
+    let origin = match (incoming, saved) {
+        (Some(incoming), _) => Origin::Move(incoming, &disks),
+        (None, saved) => saved.map_or(Origin::Boot, Origin::Template),
+    };
+    let running = launch.begin(host, process, origin).await;
     disks::opened(disks);
     running
 }
@@ -176,6 +211,7 @@ async fn prepare(
     spec: &StartVm,
     image: Option<&Path>,
     progress: Progress,
+    mut incoming: Option<&mut Incoming>,
 ) -> Result<(Option<BootFiles>, Vec<Disk>), LaunchError> {
     let options = spec.options.as_deref();
     let mut folders = Vec::new();
@@ -184,12 +220,19 @@ async fn prepare(
     }
 
     let built_in = if image.is_some() { IMAGE_MINIMAL } else { &spec.image };
-    let boot = match Machine::of(options) {
-        Machine::Micro => Some(host.images.ensure(built_in, progress).await?),
-        Machine::System => None,
+    let boot = match (&mut incoming, Machine::of(options)) {
+        (Some(incoming), _) => {
+            incoming.local_volumes(host, spec).await?;
+            incoming.boot_files(host).await?
+        }
+        (None, Machine::Micro) => Some(host.images.ensure(built_in, progress).await?),
+        (None, Machine::System) => None,
     };
     boot.iter().try_for_each(|boot| boot.check_drivers(options))?;
-    let mut disks = disks::prepare(host, spec, image).await?;
+    let mut disks = disks::prepare(host, spec, image, incoming.as_ref().map(|it| it.root_bytes())).await?;
+    if let Some(incoming) = incoming {
+        incoming.seed(&disks).await?;
+    }
     disks.extend(folders);
     // A clone has the modules of its own kernel.
     disks.extend(
@@ -228,6 +271,14 @@ impl Launch<'_> {
 
         let guest = Guest { user: user.ok(), ..guest };
         let command = qemu::command(&self.hypervisor, &guest);
+        let machine = RecordedMachine {
+            platform: machine::platform(&self.hypervisor),
+            hardware: qemu::hardware(&self.hypervisor, &guest),
+            memory_padding: guest.memory_padding,
+            cpu_model: guest.cpu_model.map(str::to_owned),
+            boot: guest.boot.and_then(|boot| Some(boot.kernel.parent()?.to_owned())),
+        };
+        machine.write(directory).map_err(LaunchError::io("record the machine"))?;
         let plan = Plan {
             program: command.get_program().to_owned(),
             arguments: command.get_args().map(ToOwned::to_owned).collect(),
@@ -240,6 +291,7 @@ impl Launch<'_> {
                 incarnation: self.spec.incarnation.0,
                 uses_cluster: options.roles.is_some(),
                 plain_names: options.conventions.is_some(),
+                inherits: guest.replayed.is_some(),
             },
             user: guest.user,
             exports: self.record.exports.len(),
@@ -262,23 +314,47 @@ impl Launch<'_> {
     }
 
     /// Connects to the hypervisor, and lets the guest begin as soon as it has a lease.
-    async fn begin(mut self, host: &Host, process: Process, saved: Option<SavedState>) -> Result<Running, LaunchError> {
+    async fn begin(mut self, host: &Host, process: Process, origin: Origin<'_>) -> Result<Running, LaunchError> {
         let directory = self.directory;
         let process = self.process.insert(process);
         self.record.process = Some(process.identity.clone());
         self.record.write(directory).map_err(LaunchError::io("write the record"))?;
         let explain = |failure| explain(&self.hypervisor, failure, directory);
-        host.volumes.exports.serve(directory, &self.record.exports);
+        let is_moving = matches!(origin, Origin::Move(..));
+        let standby = Standby::new(is_moving);
+        host.volumes.exports.serve(directory, &self.record.exports, standby.clone());
         let connections = connect(directory, process).await.map_err(explain)?;
-        if let Some(saved) = saved {
-            saved.load(directory).await.map_err(explain)?;
+        match origin {
+            Origin::Boot => {}
+            Origin::Template(saved) => saved.load(directory).await.map_err(explain)?,
+            Origin::Move(incoming, disks) => {
+                let arrive = async {
+                    incoming.load(host, self.spec, disks).await?;
+                    incoming.commit().await
+                };
+                tokio::select! {
+                    arrived = arrive => arrived.map_err(|error| with_log_quote(error, directory))?,
+                    _ = process.wait() => return Err(explain(HypervisorFailure::ExitedWhileReceiving)),
+                }
+            }
         }
+        standby.end();
         if let Some(shim) = &mut process.shim {
             shim.attach(directory, host.leases.slot(self.spec.id, self.spec.epoch));
         }
         resume(&connections.control, process).await.map_err(explain)?;
         let process = self.process.take().expect("it was stored above");
-        Ok(Running::new(host, self.record.clone(), self.hypervisor.to_string(), false, process, connections))
+        Ok(Running::new(host, self.record.clone(), self.hypervisor.to_string(), is_moving, process, connections))
+    }
+}
+
+/// A hypervisor that cannot load a guest says why only in its output.
+fn with_log_quote(error: LaunchError, directory: &Path) -> LaunchError {
+    match error {
+        LaunchError::Load(error) => {
+            LaunchError::Load(std::io::Error::other(format!("{error}{}", log_quote(directory))))
+        }
+        other => other,
     }
 }
 
@@ -311,12 +387,13 @@ fn clear(directory: &Path) -> std::io::Result<()> {
     std::fs::create_dir_all(directory)?;
     // A hypervisor that has changed its user works here, and must find no way to the files of other VMs.
     std::fs::set_permissions(directory, Permissions::from_mode(0o700))?;
+    let sockets = [CONTROL_SOCKET, CONSOLE_SOCKET, AGENT_SOCKET, shim::SOCKET];
     for file in
-        [CONTROL_SOCKET, CONSOLE_SOCKET, AGENT_SOCKET, PID_FILE, LOG_FILE, shim::SOCKET, shim::UNREAD_CONSOLE_FILE]
+        sockets.into_iter().chain([PID_FILE, LOG_FILE, shim::UNREAD_CONSOLE_FILE, HALTED_FILE, guestnet::LEGACY_FILE])
     {
         disks::unless_missing(std::fs::remove_file(directory.join(file)))?;
     }
-    Ok(())
+    RecordedMachine::forget(directory)
 }
 
 /// The daemon's connections to a hypervisor.

@@ -54,7 +54,7 @@ pub(crate) fn end_shim(record: &Record, directory: &Path) -> io::Result<()> {
 
 /// Ends a hypervisor, after its guest has had the chance to write out its lasting disks.
 fn end_guest(hypervisor: &Held, directory: &Path) -> io::Result<()> {
-    if let Some(disks) = LastingDisks::of(directory) {
+    if let Some(disks) = LastingDisks::of(directory).filter(|_| !crate::migration::is_halted(directory)) {
         let wait = || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime.block_on(power_off(hypervisor, directory, disks))

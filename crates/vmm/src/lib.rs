@@ -11,7 +11,7 @@
 //! ```
 //!
 //! Invariants:
-//! - Each (epoch, incarnation) runs at most once, and a request below the highest epoch seen here is refused. Both hold
+//! - Each (epoch, incarnation) runs at most once, unless it [moves](migration) here again, and a request below the highest epoch seen here is refused. Both hold
 //!   across restarts of the daemon, because they are kept in the VM's `record.json`.
 //! - Each incarnation ends with exactly one of `Exited`, `Finished`, `Failed`, `Stopped`, or the VM's `Removed`.
 //! - A hypervisor outlives its daemon. The next daemon takes it over ([`Vmm::adopt`]) or ends it. A process that merely
@@ -37,6 +37,7 @@ mod kvm;
 mod launch;
 mod leases;
 mod leftover;
+mod migration;
 mod outbox;
 mod process;
 mod record;
@@ -52,12 +53,14 @@ mod write_out;
 
 pub use confinement::{Confinement, Restriction};
 pub use detect::{DetectError, find_hypervisor, missing_disk_tools};
-pub use disks::{CopyProgress, IncomingVolume, VolumeServer};
+pub use disks::{CopyProgress, IncomingVolume, Standby, VolumeServer};
 pub use error::VmmError;
 pub use event::{Accelerator, AdoptedVm, ExitReason, Hypervisor, StartVm, VmEvent, VmEventKind};
 pub use guest::{Guest, SecretSource, Terminal};
 pub use image::{IMAGE_MINIMAL, IMAGES, ImageError, check_kernel, fetch_kernel};
 pub use launch::ImageSource;
 pub use leftover::end_leftovers;
+pub use migration::{MigrationPeers, MoveProgress, MoveStep, PeerStream, Relay};
+pub use template::processor;
 pub use usage::{Usage, directory_bytes};
 pub use vmm::{Vmm, VmmConfig};

@@ -49,6 +49,8 @@ pub(crate) struct Running {
     pub(crate) agent: AgentLink,
     pub(crate) session: Session,
     pub(crate) lasting: Option<LastingDisks>,
+    /// How long it was halted, if it has just moved here.
+    pub(crate) arrived_after: Option<Duration>,
     /// Its health check has succeeded.
     pub(crate) healthy: bool,
     /// It was reported as ready.
@@ -129,6 +131,7 @@ impl Running {
             agent,
             session,
             lasting: LastingDisks::of(&directory),
+            arrived_after: None,
             healthy: false,
             ready: false,
             info: None,

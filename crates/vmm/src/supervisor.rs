@@ -3,6 +3,8 @@
 //! No handler waits for an image, a launch, the guest or a consumer of events. All of that is awaited in one place
 //! ([`Supervisor::run`]), so that a request to stop is handled at any time.
 
+mod migration;
+
 use std::pin::Pin;
 use std::process::ExitStatus;
 use std::sync::Arc;
@@ -10,11 +12,12 @@ use std::time::Duration;
 
 use base::{VmEpoch, VmIncarnation};
 use guest_protocol::{Exit, LACKS_DRIVER, Root};
-use runtime::error_chain;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use wire::agent::{AgentMessage, HostMessage};
 
+pub(crate) use self::migration::MoveRequest;
+use self::migration::{Moving, WorkEnd};
 use crate::agent::agent_info;
 use crate::backend::ControlCommand;
 use crate::error::VmmError;
@@ -48,8 +51,8 @@ const DRAIN_WITHIN: Duration = Duration::from_secs(2);
 const FINISH_WITHIN: Duration = Duration::from_secs(60);
 /// Added to a program's grace time, so that the guest can unmount its disks after killing it.
 const UNMOUNT_WITHIN: Duration = Duration::from_secs(5);
-/// Progress messages of a launch that wait to be reported.
-const PROGRESS_QUEUE: usize = 8;
+/// Events of a launch or a move that wait to be reported.
+const EVENT_QUEUE: usize = 8;
 
 pub(crate) const UNCLEAN: &str = "the guest did not power off: its disks may lack what it had not synced";
 
@@ -65,6 +68,7 @@ pub(crate) enum Request {
         epoch: VmEpoch,
         reply: Reply,
     },
+    Move(Box<MoveRequest>, Reply),
     /// With `spare_shims`, a guest that has a shim is left to the next daemon.
     Shutdown {
         grace: Duration,
@@ -125,7 +129,8 @@ enum EndStep {
 
 enum Input {
     Request(Option<Request>),
-    Progress(String),
+    Event(VmEventKind),
+    Worked(WorkEnd),
     Launched(Result<Box<Running>, LaunchError>),
     Happening(Happening),
     Tick,
@@ -136,8 +141,9 @@ pub(crate) struct Supervisor {
     host: Arc<Host>,
     record: Record,
     outbox: Outbox,
-    progress: mpsc::Receiver<String>,
-    progress_to: mpsc::Sender<String>,
+    events: mpsc::Receiver<VmEventKind>,
+    events_to: mpsc::Sender<VmEventKind>,
+    moving: Moving,
     phase: Phase,
     ending: Option<Ending>,
     /// False until the record stands for a start that was begun.
@@ -150,13 +156,14 @@ pub(crate) struct Supervisor {
 impl Supervisor {
     /// A supervisor of a VM that does not run. `record` fences what may come; `ran` says that its start was begun.
     pub(crate) fn new(host: Arc<Host>, record: Record, ran: bool, events: mpsc::Sender<VmEvent>) -> Supervisor {
-        let (progress_to, progress) = mpsc::channel(PROGRESS_QUEUE);
+        let (events_to, own_events) = mpsc::channel(EVENT_QUEUE);
         Supervisor {
             host,
             outbox: Outbox::new(record.id(), events),
             record,
-            progress,
-            progress_to,
+            events: own_events,
+            events_to,
+            moving: Moving::default(),
             phase: Phase::Idle,
             ending: None,
             ran,
@@ -185,9 +192,10 @@ impl Supervisor {
             match self.next(&mut requests, &mut ticks).await {
                 Input::Request(None) => return,
                 Input::Request(Some(request)) => self.handle(request),
-                Input::Progress(what) => self.report(VmEventKind::Preparing { what }),
+                Input::Event(kind) => self.report(kind),
+                Input::Worked(end) => self.on_work_end(end),
                 Input::Launched(Ok(running)) => self.set_running(running),
-                Input::Launched(Err(error)) => self.report_end(VmEventKind::Failed { reason: error_chain(&error) }),
+                Input::Launched(Err(error)) => self.launch_failed(&error),
                 Input::Happening(Happening::Ended(status)) => self.ended(status).await,
                 Input::Happening(Happening::Lines(lines)) => self.report_lines(lines),
                 Input::Happening(Happening::Agent(message)) => self.heard(&message),
@@ -216,7 +224,8 @@ impl Supervisor {
         };
         tokio::select! {
             request = requests.recv() => Input::Request(request),
-            Some(what) = self.progress.recv() => Input::Progress(what),
+            Some(kind) = self.events.recv() => Input::Event(kind),
+            end = self.moving.next() => Input::Worked(end),
             input = phase => input,
             () = self.outbox.pump() => Input::Pumped,
             _ = ticks.tick() => Input::Tick,
@@ -239,6 +248,9 @@ impl Supervisor {
             }
             Request::Remove { epoch, reply } => {
                 let _ = reply.send(self.remove(epoch));
+            }
+            Request::Move(request, reply) => {
+                let _ = reply.send(self.on_move_request(*request));
             }
             Request::Shutdown { spare_shims: true, .. } if self.record.shim.is_some() => self.finished = true,
             Request::Shutdown { grace, .. } => self.shut_down(grace),
@@ -292,14 +304,21 @@ impl Supervisor {
     }
 
     fn launch(&mut self, spec: StartVm) {
+        let host = Arc::clone(&self.host);
+        let progress = self.begin_start(&spec);
+        self.phase =
+            Phase::Launching(Box::pin(async move { launch(&host, &spec, progress, None).await.map(Box::new) }));
+    }
+
+    /// Records a start, and returns what its launch tells its progress to.
+    fn begin_start(&mut self, spec: &StartVm) -> Progress {
+        self.moving = Moving::default();
         self.record = Record::new(spec.id, &spec.name, spec.epoch, spec.incarnation);
         self.ran = true;
         // Written before anything is begun, so that this start is never repeated.
         self.save();
-        let host = Arc::clone(&self.host);
-        let progress_to = self.progress_to.clone();
-        let progress: Progress = Arc::new(move |what: &str| drop(progress_to.try_send(what.to_owned())));
-        self.phase = Phase::Launching(Box::pin(async move { launch(&host, &spec, progress).await.map(Box::new) }));
+        let events_to = self.events_to.clone();
+        Arc::new(move |what: &str| drop(events_to.try_send(VmEventKind::Preparing { what: what.to_owned() })))
     }
 
     fn stop(&mut self, epoch: VmEpoch, grace: Duration) -> Result<(), VmmError> {
@@ -315,7 +334,11 @@ impl Supervisor {
     fn remove(&mut self, epoch: VmEpoch) -> Result<(), VmmError> {
         self.fence_epoch(epoch)?;
         match self.phase {
-            Phase::Running(_) => self.discard(Purpose::Remove),
+            Phase::Running(_) => {
+                if !self.release() {
+                    self.discard(Purpose::Remove);
+                }
+            }
             _ => self.removed(),
         }
         Ok(())
@@ -348,7 +371,13 @@ impl Supervisor {
     }
 
     /// Begins to end the running guest, or goes on with that for another purpose and not more gently than before.
-    fn end(&mut self, purpose: Purpose, step: EndStep, grace: Duration) {
+    fn end(&mut self, purpose: Purpose, mut step: EndStep, grace: Duration) {
+        if self.stop_moving()
+            && let Phase::Running(running) = &mut self.phase
+        {
+            running.lasting = None;
+            step = EndStep::Killed;
+        }
         let now = Instant::now();
         let has_setup = matches!(&self.phase, Phase::Running(running) if running.session.root.is_some());
         let deadline = now + grace + if has_setup && !grace.is_zero() { UNMOUNT_WITHIN } else { Duration::ZERO };
@@ -419,6 +448,7 @@ impl Supervisor {
     /// The process is gone: reports why, and goes on with what it was ended for.
     async fn ended(&mut self, status: Option<ExitStatus>) {
         let Phase::Running(mut running) = std::mem::replace(&mut self.phase, Phase::Idle) else { return };
+        self.forget_move();
         self.report_lines(running.drain().await);
         let (reason, detail) = running.verdict(status);
         let ending = self.ending.take();
@@ -522,6 +552,7 @@ impl Supervisor {
             hypervisor: running.hypervisor.clone(),
             adopted: running.adopted,
         });
+        self.report_arrival(running.arrived_after);
         self.pinged = Instant::now();
         self.phase = Phase::Running(running);
     }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::limits::{VM_CPUS_MAX, VM_MEMORY_MIB_MIN, VM_NAME_BYTES_MAX};
-use base::{VmEpoch, VmId, VmIncarnation};
+use base::{NodeId, StartId, VmEpoch, VmId, VmIncarnation};
 use parking_lot::Mutex;
 use runtime::error_chain;
 use tokio::sync::{OnceCell, mpsc, oneshot};
@@ -24,7 +24,7 @@ use crate::launch::Host;
 use crate::leases::Leases;
 use crate::leftover::read_or_repair;
 use crate::record::Record;
-use crate::supervisor::{Reply, Request, Supervisor};
+use crate::supervisor::{MoveRequest, Reply, Request, Supervisor};
 
 /// Requests for one VM that wait for its supervisor, which handles them immediately.
 const REQUEST_QUEUE: usize = 32;
@@ -98,6 +98,7 @@ impl Vmm {
             leases: Leases::default(),
             secrets: crate::guest::Secrets::default(),
             guests: crate::guest::Guests::default(),
+            migrations: crate::migration::Migrations::default(),
         };
         Ok(Vmm { host: Arc::new(host), events, vms: Mutex::new(BTreeMap::new()), stopping: AtomicBool::new(false) })
     }
@@ -139,12 +140,57 @@ impl Vmm {
     /// A request that is wrong, or older than what this host knows.
     pub async fn start(&self, spec: StartVm) -> Result<(), VmmError> {
         check(&spec)?;
+        self.renew(spec.id, spec.epoch, spec.lease);
+        self.request_start(&spec, |reply| Request::Start(spec.clone(), reply)).await
+    }
+
+    /// Begins to copy a guest to `to`. A failure is reported as an event. The guest stays halted until it is
+    /// [resumed](Self::resume_guest) or [removed](Self::remove).
+    ///
+    /// # Errors
+    /// That guest does not run here.
+    pub async fn send_guest(&self, id: u64, guest: StartId, to: NodeId) -> Result<(), VmmError> {
+        self.request_move(guest, MoveRequest::Send { id, guest, to }).await
+    }
+
+    /// Ends the copy of a guest, and lets it run here. Only for a move that can no longer be committed.
+    ///
+    /// # Errors
+    /// As [`stop`](Self::stop).
+    pub async fn resume_guest(&self, guest: StartId) -> Result<(), VmmError> {
+        self.request_move(guest, MoveRequest::Resume { guest }).await
+    }
+
+    /// Fetches a guest from `from`. An event says that it is here, or why not. It stays halted until it is
+    /// [continued](Self::continue_guest) or [removed](Self::remove).
+    ///
+    /// # Errors
+    /// As [`start`](Self::start).
+    pub async fn receive_guest(&self, id: u64, spec: StartVm, from: NodeId) -> Result<(), VmmError> {
+        check(&spec)?;
+        let request = MoveRequest::Receive { id, spec: spec.clone(), from };
+        self.request_start(&spec, |reply| Request::Move(Box::new(request.clone()), reply)).await
+    }
+
+    /// Lets a guest run that has been received. Only for a move that is committed. Then comes `Started`, or `Exited`.
+    ///
+    /// # Errors
+    /// That guest is no longer here.
+    pub async fn continue_guest(&self, id: u64, guest: StartId, lease: compute::VmLease) -> Result<(), VmmError> {
+        self.renew(guest.vm, guest.epoch, lease);
+        self.request_move(guest, MoveRequest::Continue { id, guest }).await
+    }
+
+    async fn request_move(&self, guest: StartId, request: MoveRequest) -> Result<(), VmmError> {
+        self.request(guest.vm, |reply| Request::Move(Box::new(request), reply)).await
+    }
+
+    async fn request_start(&self, spec: &StartVm, request: impl Fn(Reply) -> Request) -> Result<(), VmmError> {
         let id = spec.id;
-        self.renew(id, spec.epoch, spec.lease);
         // A supervisor that is just ending (its VM was removed) drops the request: its successor takes it.
         for _ in 0..2 {
-            let requests = self.supervisor(&spec)?;
-            if let Some(outcome) = ask(&requests, id, |reply| Request::Start(spec.clone(), reply)).await? {
+            let requests = self.supervisor(spec)?;
+            if let Some(outcome) = ask(&requests, id, &request).await? {
                 return outcome;
             }
         }

@@ -157,6 +157,7 @@ impl Drop for Host {
 
 fn spec(epoch: u64, incarnation: u64) -> StartVm {
     StartVm {
+        mobility: None,
         id: ID,
         name: "web-1".into(),
         epoch: VmEpoch(epoch),

@@ -57,7 +57,13 @@ impl LocalReplicas {
         // A UDP flow has no end that a drain could wait for.
         let is_udp = matches!(tunnel, Tunnel::Open { protocol: Protocol::Udp, .. });
         let places = if is_udp { Vec::new() } else { vec![place] };
-        Ok(Upstream { stream: Box::new(stream.map_err(|_| NotConnected::Refused)?), places })
+        let failure = |_| if self.is_on_the_move(guest) { NotConnected::Unavailable } else { NotConnected::Refused };
+        Ok(Upstream { stream: Box::new(stream.map_err(failure)?), places })
+    }
+
+    /// Whether the guest moves or has moved. The client then has to ask again, perhaps on another node.
+    fn is_on_the_move(&self, guest: StartId) -> bool {
+        self.handle.metadata().vm_of_guest(guest).is_ok_and(|vm| vm.is_moving() || !vm.is_on(self.handle.me()))
     }
 
     /// A stream that counts as a connection of the replica, and ends with it.

@@ -1,4 +1,4 @@
-//! Templates and suspended VMs. All nodes report the same.
+//! Templates, and suspended and moving VMs. All nodes report the same.
 
 use metadata::Metadata;
 
@@ -17,5 +17,11 @@ pub(super) fn write(out: &mut Exposition, metadata: &Metadata) {
         "muster_vms_suspended",
         "Suspended VMs of the cluster.",
         metadata.vms.values().filter_map(|vm| vm.suspended()).count() as f64,
+    );
+    let moving = metadata.vms.values().filter(|vm| vm.is_moving());
+    out.gauge(
+        "muster_vms_moving",
+        "VMs of the cluster whose guests are moving to another node.",
+        moving.count() as f64,
     );
 }

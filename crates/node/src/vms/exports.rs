@@ -14,7 +14,9 @@ use futures::{FutureExt, StreamExt};
 use nbd::{Command, Errno, Export, Handshake, Progress, Request, Session};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufWriter};
 use tokio::net::UnixStream;
+use tokio::sync::OnceCell;
 use tokio::task::JoinSet;
+use vmm::Standby;
 use volume::limits::BLOCK_BYTES;
 use volume::{blocks_of, extent_of};
 use workers::{Context, VolumeClient};
@@ -43,11 +45,19 @@ impl vmm::VolumeServer for Server {
         VolumeClient::await_available(&self.context, grant).map(|outcome| outcome.map_err(io::Error::other)).boxed()
     }
 
-    fn serve(&self, grant: VolumeGrant, connection: UnixStream) -> BoxFuture<'_, ()> {
+    fn serve(&self, grant: VolumeGrant, connection: UnixStream, standby: Standby) -> BoxFuture<'_, ()> {
         // These threads run the core that they wake, which saves two wakes for each request.
         let mut task = JoinSet::new();
         let number = self.connections.fetch_add(1, Ordering::Relaxed);
-        task.spawn_on(converse(self.context.clone(), grant, number, connection), self.threads.next());
+        let volume = Volume {
+            context: self.context.clone(),
+            grant,
+            number,
+            standby,
+            unattached: OnceCell::new(),
+            attached: OnceCell::new(),
+        };
+        task.spawn_on(converse(volume, connection), self.threads.next());
         Box::pin(async move {
             if let Some(Ok(Err(error))) = task.join_next().await {
                 tracing::info!(volume = grant.volume, %error, "a connection to a volume has ended");
@@ -56,30 +66,47 @@ impl vmm::VolumeServer for Server {
     }
 }
 
-async fn converse(context: Context, grant: VolumeGrant, number: u64, stream: UnixStream) -> io::Result<()> {
+/// The volume of one connection. It is attached at once or, for a guest that moves here, with its first request after that.
+struct Volume {
+    context: Context,
+    grant: VolumeGrant,
+    number: u64,
+    standby: Standby,
+    unattached: OnceCell<(VolumeClient, u64)>,
+    attached: OnceCell<(VolumeClient, u64)>,
+}
+
+impl Volume {
+    /// Returns a client and the volume's blocks.
+    async fn client(&self) -> io::Result<&(VolumeClient, u64)> {
+        let Volume { context, grant, number, .. } = self;
+        let client = match self.standby.lasts() {
+            true => self.unattached.get_or_try_init(|| VolumeClient::look_on(context, *grant)).await,
+            false => self.attached.get_or_try_init(|| VolumeClient::attach(context, *grant, *number)).await,
+        };
+        client.map_err(io::Error::other)
+    }
+}
+
+async fn converse(volume: Volume, stream: UnixStream) -> io::Result<()> {
     let mut stream = UnixStream::from_std(stream.into_std()?)?;
-    let (client, blocks) = VolumeClient::attach(&context, grant, number).await.map_err(io::Error::other)?;
+    let (_, blocks) = volume.client().await?;
     let mut input = BytesMut::new();
     let mut output = Vec::new();
     let mut handshake =
-        Handshake::begin(Export { bytes: blocks * BLOCK_BYTES, is_read_only: !grant.writes }, &mut output);
+        Handshake::begin(Export { bytes: blocks * BLOCK_BYTES, is_read_only: !volume.grant.writes }, &mut output);
     loop {
         let progress = handshake.advance(&mut input, &mut output).map_err(io::Error::other)?;
         stream.write_all(&std::mem::take(&mut output)).await?;
         match progress {
-            Progress::Done(session) => return transmit(&client, session, stream, input).await,
+            Progress::Done(session) => return transmit(&volume, session, stream, input).await,
             Progress::NeedsInput if stream.read_buf(&mut input).await? > 0 => {}
             Progress::NeedsInput | Progress::Aborted => return Ok(()),
         }
     }
 }
 
-async fn transmit(
-    client: &VolumeClient,
-    session: Session,
-    mut stream: UnixStream,
-    mut input: BytesMut,
-) -> io::Result<()> {
+async fn transmit(volume: &Volume, session: Session, mut stream: UnixStream, mut input: BytesMut) -> io::Result<()> {
     let (mut reader, writer) = stream.split();
     let mut writer = BufWriter::with_capacity(BUFFER_BYTES, writer);
     let mut running = FuturesUnordered::new();
@@ -94,7 +121,7 @@ async fn transmit(
             };
             is_open = request.command != Command::Disconnect;
             running_bytes += bytes;
-            running.push(answer(client, session, request).map(move |reply| (reply, bytes)));
+            running.push(answer(volume, session, request).map(move |reply| (reply, bytes)));
             continue;
         }
         if input.is_empty() {
@@ -118,10 +145,11 @@ async fn transmit(
 
 /// Returns the reply's head and data. Only a lost block gives the guest an error: any other failure ends the connection.
 async fn answer(
-    client: &VolumeClient,
+    volume: &Volume,
     session: Session,
     Request { cookie, command }: Request,
 ) -> io::Result<(Vec<u8>, Bytes)> {
+    let (client, _) = volume.client().await?;
     let bare = |head| (head, Bytes::new());
     let success = |()| bare(session.success(cookie));
     let reply = match command {

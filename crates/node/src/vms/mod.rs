@@ -4,7 +4,9 @@ mod confinement;
 mod exports;
 mod guests;
 pub(crate) mod host;
+mod migration;
 mod network;
+mod relays;
 mod standby;
 mod usage;
 
@@ -13,7 +15,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use compute::{VmAction, VmReport, VmReportEvent};
+use compute::{VmAction, VmReport, VmReportEvent, VmStart};
 use engine::Event;
 use rustix::fs::{FlockOperation, flock};
 use tokio::sync::mpsc;
@@ -38,6 +40,7 @@ pub(crate) fn serve(host: &VmHost<'_>) -> Result<(), NodeError> {
     confinement::serve(host);
     exports::serve(host);
     guests::serve(host);
+    migration::serve(host);
     network::serve(host)?;
     standby::serve(host)?;
     usage::serve(host)
@@ -139,20 +142,7 @@ async fn run_in_order(
                 let vm = start.vm;
                 let epoch = start.epoch;
                 let incarnation = start.incarnation;
-                let spec = StartVm {
-                    id: vm,
-                    name: start.name,
-                    epoch,
-                    incarnation,
-                    cpus: start.spec.cpus,
-                    memory_mib: start.spec.memory_mib,
-                    image: start.spec.image,
-                    options: start.spec.options,
-                    lease: start.lease,
-                    is_resumed: start.is_resumed,
-                    volumes: start.volumes,
-                    cluster_version: handle.metadata().cluster_version,
-                };
+                let spec = start_request(&handle, start);
                 let Err(error) = unless_busy(|| vmm.start(spec.clone())).await else { continue };
                 let event = VmReportEvent::Failed { reason: runtime::error_chain(&error) };
                 (VmReport { vm, epoch, incarnation, event }, error)
@@ -164,6 +154,14 @@ async fn run_in_order(
                 (VmReport { vm, epoch, incarnation, event: VmReportEvent::Stopped }, error)
             }
             VmAction::Renew { .. } | VmAction::Fence { .. } => continue,
+            VmAction::Migrate(action) => {
+                if let Some(report) = migration::act(&handle, &vmm, action).await
+                    && reports.send(Event::Vm(report)).await.is_err()
+                {
+                    return;
+                }
+                continue;
+            }
             VmAction::Remove { vm, epoch } => {
                 let Err(error) = unless_busy(|| vmm.remove(vm, epoch)).await else { continue };
                 let incarnation = base::VmIncarnation(0);
@@ -178,6 +176,24 @@ async fn run_in_order(
         if is_true && reports.send(Event::Vm(report)).await.is_err() {
             return;
         }
+    }
+}
+
+fn start_request(handle: &NodeHandle, start: VmStart) -> StartVm {
+    StartVm {
+        id: start.vm,
+        name: start.name,
+        epoch: start.epoch,
+        incarnation: start.incarnation,
+        cpus: start.spec.cpus,
+        memory_mib: start.spec.memory_mib,
+        image: start.spec.image,
+        options: start.spec.options,
+        lease: start.lease,
+        is_resumed: start.is_resumed,
+        volumes: start.volumes,
+        mobility: start.mobility,
+        cluster_version: handle.metadata().cluster_version,
     }
 }
 
@@ -259,6 +275,10 @@ pub(crate) async fn forward_events(
             VmEventKind::Finished { code, reason } => VmReportEvent::Finished { code, reason },
             VmEventKind::Stopped { .. } => VmReportEvent::Stopped,
             VmEventKind::Removed => VmReportEvent::Removed,
+            VmEventKind::Migration { id, report } => {
+                tracing::info!(%vm, id, ?report, "a move of the VM has advanced");
+                VmReportEvent::Migration(id, report)
+            }
         };
         let report = VmReport { vm, epoch, incarnation, event: reported };
         let ends = matches!(

@@ -36,5 +36,8 @@ pub use self::reports::{
     HostReports, ServedCertificate,
 };
 pub use self::tier::{GetTierReport, ProbeTierStore, TierReport};
-pub use self::vm::{AwaitEgress, Confinement, GetConfinement, GetVmSamples, HostLimit, SaveVm, VmSample};
+pub use self::vm::{
+    AwaitEgress, Confinement, CountRelays, GetConfinement, GetMoveProgress, GetVmSamples, HostLimit, MoveProgress,
+    SaveVm, VmSample,
+};
 pub use self::volume::{VolumeFile, VolumeFiles, VolumeProgress, VolumeSpace};

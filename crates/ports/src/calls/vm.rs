@@ -106,3 +106,44 @@ impl HostCall for SaveVm {
     /// The reason why no second node has the file yet.
     type Answer = Option<String>;
 }
+
+/// Asks the source of a move how far it is. The answer is none if it sends no guest under this id.
+#[derive(Encode, Decode)]
+pub struct GetMoveProgress {
+    #[n(0)]
+    pub id: u64,
+}
+
+impl HostCall for GetMoveProgress {
+    const SERVICE: &'static str = "vm.move.progress";
+    type Answer = Option<MoveProgress>;
+}
+
+/// How far the source of a move is.
+#[derive(Encode, Decode, Serialize, Deserialize, JsonSchema)]
+pub struct MoveProgress {
+    /// `preparing`, `files`, `disks`, `memory` or `switching`.
+    #[n(0)]
+    pub step: String,
+    /// Of this step. For disks, the unused parts count too.
+    #[n(1)]
+    pub done_bytes: u64,
+    /// 0 if the step copies nothing.
+    #[n(2)]
+    pub total_bytes: u64,
+    /// How often the memory has been gone through.
+    #[n(3)]
+    pub passes: u64,
+    /// By how much the guest is slowed down, so that the copy can catch up.
+    #[n(4)]
+    pub throttle_percent: u64,
+}
+
+/// Asks a node how many relays it has: each carries connections of a guest that has moved away.
+#[derive(Encode, Decode)]
+pub struct CountRelays {}
+
+impl HostCall for CountRelays {
+    const SERVICE: &'static str = "vm.move.relays";
+    type Answer = u64;
+}

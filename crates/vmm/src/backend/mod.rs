@@ -46,6 +46,12 @@ pub(crate) struct Guest<'a> {
     pub(crate) user: Option<u32>,
     pub(crate) cpus: u32,
     pub(crate) memory_mib: u64,
+    /// Bytes of memory beyond `memory_mib`.
+    pub(crate) memory_padding: u64,
+    /// The processor model under KVM, in place of the host's.
+    pub(crate) cpu_model: Option<&'a str>,
+    /// For a guest that moves here: the [hardware](qemu::hardware) that its first host gave it.
+    pub(crate) replayed: Option<&'a [String]>,
     /// What the guest's agent reads on the kernel command line.
     pub(crate) name: &'a str,
     pub(crate) node: &'a str,

@@ -35,6 +35,8 @@ const VERSION_RUN_WITH: (u32, u32) = (9, 1);
 const VERSION_READ_ONLY_MEMORY: (u32, u32) = (8, 2);
 /// The name of the guest's memory in a migration stream.
 pub(crate) const MEMORY_BLOCK: &str = "microvm.ram";
+/// The flags whose values say what a guest sees of its machine.
+const HARDWARE_FLAGS: [&str; 8] = ["-M", "-bios", "-cpu", "-smp", "-m", "-device", "-global", "-boot"];
 /// How much of an error message of QEMU is quoted.
 const SAID_CHARS_MAX: usize = 200;
 
@@ -72,9 +74,17 @@ pub(crate) fn detect(path: Option<&Path>) -> Result<Hypervisor, DetectError> {
 /// The command that runs `guest`, paused until [`ControlCommand::Resume`](super::ControlCommand::Resume).
 pub(crate) fn command(hypervisor: &Hypervisor, guest: &Guest<'_>) -> Command {
     let mut command = Command::new(&hypervisor.path);
-    command.args(arguments(hypervisor.accelerator, guest)).current_dir(guest.directory).stdin(Stdio::null());
+    command.current_dir(guest.directory).stdin(Stdio::null());
+    let derived = arguments(hypervisor.accelerator, guest);
+    match guest.replayed {
+        Some(hardware) => command.args(split_hardware(derived).1).args(hardware),
+        None => command.args(derived),
+    };
     if let Some(file) = guest.template {
-        command.args(clone_arguments(&hypervisor.version, file, guest.memory_mib));
+        command.args(clone_arguments(&hypervisor.version, file, &memory_size(guest)));
+    }
+    if guest.template.is_some() || guest.replayed.is_some() {
+        command.args(["-incoming", "defer"]);
     }
     if guest.options.is_some() {
         command.args(confinement(&hypervisor.version, hypervisor.has_sandbox, guest.user));
@@ -82,10 +92,41 @@ pub(crate) fn command(hypervisor: &Hypervisor, guest: &Guest<'_>) -> Command {
     command
 }
 
+/// The arguments with which another host gives the guest the same machine. `q35` means the newest version of that machine, so
+/// it is replaced by this release's. `microvm` has no versions.
+pub(crate) fn hardware(hypervisor: &Hypervisor, guest: &Guest<'_>) -> Vec<String> {
+    if let Some(hardware) = guest.replayed {
+        return hardware.to_vec();
+    }
+    let (major, minor) = release(&hypervisor.version);
+    let pinned = |word: OsString| {
+        let word = word.to_string_lossy();
+        word.strip_prefix("q35,").map_or_else(|| word.to_string(), |rest| format!("pc-q35-{major}.{minor},{rest}"))
+    };
+    split_hardware(arguments(hypervisor.accelerator, guest)).0.into_iter().map(pinned).collect()
+}
+
+/// Returns the [`HARDWARE_FLAGS`] with their values, and the other arguments.
+fn split_hardware(arguments: Vec<OsString>) -> (Vec<OsString>, Vec<OsString>) {
+    let mut follows_flag = false;
+    arguments.into_iter().partition(|word| {
+        let is_flag = !follows_flag && HARDWARE_FLAGS.iter().any(|flag| word == flag);
+        std::mem::replace(&mut follows_flag, is_flag) || is_flag
+    })
+}
+
+fn memory_size(guest: &Guest<'_>) -> String {
+    match guest.memory_padding {
+        0 => format!("{}M", guest.memory_mib),
+        padding => format!("{}K", (guest.memory_mib << 10) + (padding >> 10)),
+    }
+}
+
 fn arguments(accelerator: Accelerator, guest: &Guest<'_>) -> Vec<OsString> {
     let socket = |id: &str, path: &str| format!("socket,id={id},path={path},server=on,wait=off");
     let cpu = match accelerator {
-        Accelerator::Kvm => "host",
+        // Without `enforce`, QEMU would leave out the features of the model that this host lacks.
+        Accelerator::Kvm => &guest.cpu_model.map_or("host".to_owned(), |model| format!("{model},enforce")),
         // With `arat` the guest's timers need no periodic tick: an idle guest costs a fifth.
         // The other flags complete x86-64-v2, without which the C library of RHEL 9 does not start.
         Accelerator::Tcg => "qemu64,+arat,+ssse3,+sse4.1,+sse4.2,+popcnt",
@@ -105,7 +146,7 @@ fn arguments(accelerator: Accelerator, guest: &Guest<'_>) -> Vec<OsString> {
         add(&["-M", if guest.rtc { "rtc=on" } else { "rtc=off" }]);
     }
     add(&["-accel", &accel, "-cpu", cpu]);
-    add(&["-smp", &guest.cpus.to_string(), "-m", &guest.memory_mib.to_string()]);
+    add(&["-smp", &guest.cpus.to_string(), "-m", &memory_size(guest)]);
     add(&["-device", "pvpanic", "-action", "panic=exit-failure"]);
     add(&["-chardev", &socket("control", CONTROL_SOCKET), "-mon", "chardev=control,mode=control"]);
     add(&["-chardev", &console, "-serial", "chardev:console"]);
@@ -125,20 +166,13 @@ fn arguments(accelerator: Accelerator, guest: &Guest<'_>) -> Vec<OsString> {
     arguments
 }
 
-/// Maps the template's memory copy-on-write, as in QEMU's docs/system/vm-templating.rst, and waits for the rest of its state.
-fn clone_arguments(version: &str, template: &Path, memory_mib: u64) -> [OsString; 6] {
+/// Maps the template's memory copy-on-write, as in QEMU's docs/system/vm-templating.rst.
+fn clone_arguments(version: &str, template: &Path, memory_size: &str) -> [OsString; 4] {
     let access = if release(version) < VERSION_READ_ONLY_MEMORY { "" } else { "readonly=on,rom=off," };
     let mut memory =
-        OsString::from(format!("memory-backend-file,id={MEMORY_BLOCK},size={memory_mib}M,share=off,{access}mem-path="));
+        OsString::from(format!("memory-backend-file,id={MEMORY_BLOCK},size={memory_size},share=off,{access}mem-path="));
     memory.push(qemu_disks::escaped(template));
-    [
-        "-object".into(),
-        memory,
-        "-M".into(),
-        format!("memory-backend={MEMORY_BLOCK}").into(),
-        "-incoming".into(),
-        "defer".into(),
-    ]
+    ["-object".into(), memory, "-M".into(), format!("memory-backend={MEMORY_BLOCK}").into()]
 }
 
 /// By default TCG keeps up to 1 GiB of translated code, which is more than a VM's memory limit allows.
@@ -187,8 +221,7 @@ fn parse_version(said: &str) -> Option<String> {
 
 /// Major and minor number of a version such as `7.2.22`.
 pub(crate) fn release(version: &str) -> (u32, u32) {
-    let mut numbers = version.split('.').map(|part| part.parse::<u32>().unwrap_or(0));
-    (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0))
+    compute::qemu_release(version)
 }
 
 /// What QEMU prints when called with `arguments`.
@@ -232,6 +265,9 @@ mod tests {
             user: None,
             cpus: 2,
             memory_mib: 128,
+            memory_padding: 0,
+            cpu_model: None,
+            replayed: None,
             name: "web",
             node: "n1",
             tsc_khz: 2_500_000,
@@ -244,7 +280,7 @@ mod tests {
             line(Accelerator::Tcg),
             "-nodefaults -no-user-config -display none -S -name muster-vm-7 -pidfile hypervisor.pid \
              -M microvm -bios qboot.rom -no-reboot -M rtc=on -accel tcg -cpu qemu64,+arat,+ssse3,+sse4.1,+sse4.2,+popcnt \
-             -smp 2 -m 128 -device pvpanic -action panic=exit-failure \
+             -smp 2 -m 128M -device pvpanic -action panic=exit-failure \
              -chardev socket,id=control,path=control.sock,server=on,wait=off -mon chardev=control,mode=control \
              -chardev socket,id=console,path=console.sock,server=on,wait=off -serial chardev:console \
              -chardev socket,id=agent,path=agent.sock,server=on,wait=off -device virtio-serial-device \
@@ -255,6 +291,24 @@ mod tests {
         );
         assert!(line(Accelerator::Kvm).contains("-accel kvm -cpu host"));
         assert!(!line(Accelerator::Kvm).contains("tsc"));
+
+        let hypervisor = Hypervisor {
+            kind: KIND,
+            path: PROGRAM.into(),
+            version: "7.2.22".into(),
+            accelerator: Accelerator::Kvm,
+            accelerator_reason: String::new(),
+            has_sandbox: false,
+        };
+        let recorded = hardware(&hypervisor, &Guest { memory_padding: 8 << 10, cpu_model: Some("EPYC"), ..guest });
+        assert!(
+            recorded.join(" ").starts_with("-M microvm -bios qboot.rom -M rtc=on -cpu EPYC,enforce -smp 2 -m 131080K")
+        );
+        // A host that would derive another machine gives the guest the recorded one.
+        let replay = command(&hypervisor, &Guest { rtc: false, replayed: Some(&recorded), ..guest });
+        let (replayed, rest) = split_hardware(replay.get_args().map(ToOwned::to_owned).collect());
+        assert_eq!(replayed, recorded.iter().map(OsString::from).collect::<Vec<_>>());
+        assert!(rest.contains(&"-no-reboot".into()) && rest.ends_with(&["-incoming".into(), "defer".into()]));
     }
 
     #[test]

@@ -69,10 +69,8 @@ pub(crate) fn arguments(machine: Machine, disks: &[Disk], limits: &HostLimits) -
         }
         arguments.extend(["-drive".into(), drive(disk, limits), "-device".into(), device.into()]);
     }
-    if machine == Machine::Micro || disks.iter().any(|disk| disk.volume.is_some()) {
-        let socket = format!("socket,id=disks,path={DISKS_SOCKET},server=on,wait=off");
-        arguments.extend(["-chardev", &socket, "-mon", "chardev=disks,mode=control"].map(OsString::from));
-    }
+    let socket = format!("socket,id=disks,path={DISKS_SOCKET},server=on,wait=off");
+    arguments.extend(["-chardev", &socket, "-mon", "chardev=disks,mode=control"].map(OsString::from));
     arguments
 }
 
@@ -132,7 +130,8 @@ mod tests {
             "-drive if=none,id=root,format=qcow2,auto-read-only=off,discard=unmap,werror=enospc,\
              throttling.bps-total=4096,throttling.group=vm,file.driver=file,file.filename=/a,,b,\
              backing.driver=qcow2,backing.file.driver=file,backing.file.filename=/i,,x=y \
-             -device virtio-blk-pci,drive=root,serial=root,addr=0x10,bootindex=0"
+             -device virtio-blk-pci,drive=root,serial=root,addr=0x10,bootindex=0 \
+             -chardev socket,id=disks,path=disks.sock,server=on,wait=off -mon chardev=disks,mode=control"
         );
     }
 }

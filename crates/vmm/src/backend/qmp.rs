@@ -16,8 +16,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{CONTROL_QUEUE, Control, ControlAnswer, ControlCommand, ControlError, ControlEvent};
 
-/// One line from QEMU; its longest answers to what we ask have about 2 KiB for each disk.
-const LINE_BYTES_MAX: usize = 64 << 10;
+/// One line from QEMU; its longest answers to what we ask have about 4 KiB for each disk.
+const LINE_BYTES_MAX: usize = 128 << 10;
 /// How long greeting and negotiation may take.
 const NEGOTIATED_WITHIN: Duration = Duration::from_secs(5);
 /// Commands without an answer yet.

@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::GroupId;
@@ -26,7 +27,27 @@ pub trait VolumeServer: Send + Sync {
     /// Waits until a hypervisor can open the volume without delay.
     fn await_available(&self, grant: VolumeGrant) -> Pending<'_, io::Result<()>>;
     /// Serves one connection to its end.
-    fn serve(&self, grant: VolumeGrant, connection: UnixStream) -> Pending<'_, ()>;
+    fn serve(&self, grant: VolumeGrant, connection: UnixStream, standby: Standby) -> Pending<'_, ()>;
+}
+
+/// Says whether a guest is still on its way to this host. Until then its hypervisor may read, but must not take the volume
+/// from the source.
+#[derive(Clone, Default)]
+pub struct Standby(Arc<AtomicBool>);
+
+impl Standby {
+    pub(crate) fn new(lasts: bool) -> Standby {
+        Standby(Arc::new(lasts.into()))
+    }
+
+    #[must_use]
+    pub fn lasts(&self) -> bool {
+        self.0.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn end(&self) {
+        self.0.store(false, Ordering::SeqCst);
+    }
 }
 
 /// A [`VolumeGrant`] in a VM's record.
@@ -74,13 +95,13 @@ impl Exports {
     }
 
     /// Serves the guest in `directory` until its shim ends.
-    pub(crate) fn serve(&self, directory: &Path, exports: &[Export]) {
+    pub(crate) fn serve(&self, directory: &Path, exports: &[Export], standby: Standby) {
         if !exports.is_empty() {
-            tokio::spawn(self.clone().serve_guest(directory.to_owned(), exports.to_vec()));
+            tokio::spawn(self.clone().serve_guest(directory.to_owned(), exports.to_vec(), standby));
         }
     }
 
-    async fn serve_guest(self, directory: PathBuf, exports: Vec<Export>) {
+    async fn serve_guest(self, directory: PathBuf, exports: Vec<Export>, standby: Standby) {
         let (listeners, mut shim) = loop {
             match borrow(&directory).await {
                 Ok(borrowed) if borrowed.0.len() == exports.len() => break borrowed,
@@ -96,13 +117,21 @@ impl Exports {
                 _ => tokio::time::sleep(BORROW_PAUSE).await,
             }
         };
-        let _tasks: JoinSet<_> =
-            listeners.into_iter().zip(exports).map(|(listener, it)| self.clone().listen(listener, it)).collect();
+        let _tasks: JoinSet<_> = listeners
+            .into_iter()
+            .zip(exports)
+            .map(|(listener, it)| self.clone().listen(listener, it, standby.clone()))
+            .collect();
         let _ = shim.read_u8().await;
     }
 
     /// A new connection replaces the one before.
-    async fn listen(self, listener: UnixListener, Export { volume, group, revision, writes }: Export) {
+    async fn listen(
+        self,
+        listener: UnixListener,
+        Export { volume, group, revision, writes }: Export,
+        standby: Standby,
+    ) {
         let grant = VolumeGrant { volume, group: GroupId(group), revision, writes };
         let server = self.server().await;
         let mut hang_ups = self.hang_ups.subscribe();
@@ -110,7 +139,7 @@ impl Exports {
         loop {
             tokio::select! {
                 () = if_present(serving.as_mut()) => serving = None,
-                connection = accept(&listener) => serving = Some(server.serve(grant, connection)),
+                connection = accept(&listener) => serving = Some(server.serve(grant, connection, standby.clone())),
                 which = hang_ups.recv() => serving = serving.filter(|_| which != Ok(volume)),
             }
         }

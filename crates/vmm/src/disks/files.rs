@@ -11,7 +11,7 @@ use std::process::Stdio;
 const FREE_BYTES_MIN: u64 = 64 << 20;
 
 /// The text of `error` for a user.
-pub(super) fn explain(error: &io::Error) -> String {
+pub(crate) fn explain(error: &io::Error) -> String {
     if is_full(error) {
         return "the host's disk is full; free some space there and try again".to_owned();
     }

@@ -57,16 +57,32 @@ impl Vmm {
         bytes: u64,
         data_bytes: u64,
     ) -> io::Result<IncomingVolume> {
-        let directory = self.host.volumes.directory(id);
-        let disk = self.host.volumes.file(id, snapshot);
-        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
-        files::check_space(&directory, data_bytes)?;
-        let partial = directory.join("partial");
-        Ok(IncomingVolume { file: files::create(&partial, bytes).await?, partial, disk, unsynced_bytes: 0 })
+        self.host.volumes.receive(id, snapshot, bytes, data_bytes).await
+    }
+}
+
+impl super::VolumeStore {
+    /// See [`Vmm::receive_volume`].
+    pub(crate) async fn receive(
+        &self,
+        id: u64,
+        snapshot: Option<u64>,
+        bytes: u64,
+        data_bytes: u64,
+    ) -> io::Result<IncomingVolume> {
+        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(self.directory(id))?;
+        IncomingVolume::create(self.file(id, snapshot), bytes, data_bytes).await
     }
 }
 
 impl IncomingVolume {
+    /// Begins a file that gets the name `disk` when it is finished.
+    pub(crate) async fn create(disk: PathBuf, bytes: u64, data_bytes: u64) -> io::Result<IncomingVolume> {
+        let partial = disk.with_file_name("partial");
+        files::check_space(&disk.with_file_name("."), data_bytes)?;
+        Ok(IncomingVolume { file: files::create(&partial, bytes).await?, partial, disk, unsynced_bytes: 0 })
+    }
+
     /// Blocks.
     ///
     /// # Errors

@@ -23,14 +23,15 @@ use compute::ImageKind;
 
 pub use self::copy::CopyProgress;
 pub(crate) use self::exports::Export;
-pub use self::exports::VolumeServer;
+pub use self::exports::{Standby, VolumeServer};
 pub use self::incoming::IncomingVolume;
-pub(crate) use self::root::has_kept_root;
+pub(crate) use self::root::{has_kept_root, keep_copied_root, remove_roots};
+pub(crate) use self::seed::FILE as SEED_FILE;
 use self::store::Reservation;
 pub(crate) use self::store::VolumeStore;
 use crate::event::StartVm;
 use crate::launch::Host;
-pub(crate) use files::{check_space, find_tool, unless_missing};
+pub(crate) use files::{check_space, explain, find_tool, unless_missing};
 
 /// Which disk of a guest could not be made ready.
 #[derive(Debug, thiserror::Error)]
@@ -92,8 +93,14 @@ impl Disk {
     }
 }
 
-/// Creates what a start of the VM needs, and lists its disks. `image` is the file of its image.
-pub(crate) async fn prepare(host: &Host, spec: &StartVm, image: Option<&Path>) -> Result<Vec<Disk>, DiskError> {
+/// Creates what a start of the VM needs, and lists its disks. `image` is the file of its image. For a guest that moves
+/// here, `copied_root` is the size of its root disk.
+pub(crate) async fn prepare(
+    host: &Host,
+    spec: &StartVm,
+    image: Option<&Path>,
+    copied_root: Option<u64>,
+) -> Result<Vec<Disk>, DiskError> {
     let Some(options) = &spec.options else { return Ok(Vec::new()) };
     if let Some((template, file)) = options.template().zip(image) {
         return saved::of_clone(&host.directory(spec.id), template, file).await.map_err(DiskError::Root);
@@ -101,7 +108,10 @@ pub(crate) async fn prepare(host: &Host, spec: &StartVm, image: Option<&Path>) -
     let mut disks = Vec::new();
     if let Some((image, file)) = options.image.as_ref().zip(image) {
         let directory = host.directory(spec.id);
-        let root = root::prepare(&directory, &options.disks, image, file).await;
+        let root = match copied_root {
+            Some(bytes) => root::prepare_copy(&directory, &options.disks, image, file, bytes).await,
+            None => root::prepare(&directory, &options.disks, image, file).await,
+        };
         disks.push(root.map_err(DiskError::Root)?);
         disks.push(match image.kind {
             ImageKind::Container | ImageKind::Template => Disk::read_only(file, "image"),
@@ -116,6 +126,10 @@ pub(crate) async fn prepare(host: &Host, spec: &StartVm, image: Option<&Path>) -
     for (index, mount) in mounts {
         let serial = format!("vol{index}");
         let attached = match spec.volumes.iter().position(|grant| grant.volume == mount.id) {
+            // A guest that moves here does not wait for itself to let go of the volume.
+            Some(number) if copied_root.is_some() => {
+                Ok(host.volumes.export(spec.volumes[number], number, &serial).await)
+            }
             Some(number) => host.volumes.attach_export(spec.volumes[number], number, &serial).await,
             None => host.volumes.attach(mount, &serial).await,
         };

@@ -5,11 +5,12 @@ use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use compute::{Disks, ImageKind, ImageRef, ROOT_BYTES_DEFAULT};
 
 use super::{Disk, Format, files};
+use crate::event::StartVm;
 
 /// A root disk that lasts for one start. A kept one has this name until it is complete.
 pub(super) const FRESH: &str = "root.disk";
@@ -19,15 +20,9 @@ const KEPT: &str = "kept-root-";
 pub(super) async fn prepare(directory: &Path, disks: &Disks, image: &ImageRef, file: &Path) -> io::Result<Disk> {
     std::fs::create_dir_all(directory)?;
     let fresh = directory.join(FRESH);
-    let kept = directory.join(format!("{KEPT}{}.disk", &blake3::hash(image.digest.as_bytes()).to_hex()[..16]));
+    let kept = kept_path(directory, image);
     let path = if disks.keep_root { &kept } else { &fresh };
-    files::remove(&fresh).await?;
-    for entry in std::fs::read_dir(directory)? {
-        let entry = entry?;
-        if entry.file_name().to_string_lossy().starts_with(KEPT) && entry.path() != *path {
-            files::remove(&entry.path()).await?;
-        }
-    }
+    remove_roots_except(directory, disks.keep_root.then_some(&kept)).await?;
     files::check_space(directory, 0)?;
 
     let mut disk = Disk { ephemeral: !disks.keep_root, ..Disk::writable(path, "root") };
@@ -52,6 +47,52 @@ pub(super) async fn prepare(directory: &Path, disks: &Disks, image: &ImageRef, f
         files::publish(&fresh, &kept).await?;
     }
     Ok(disk)
+}
+
+fn kept_path(directory: &Path, image: &ImageRef) -> PathBuf {
+    directory.join(format!("{KEPT}{}.disk", &blake3::hash(image.digest.as_bytes()).to_hex()[..16]))
+}
+
+pub(crate) async fn remove_roots(directory: &Path) -> io::Result<()> {
+    remove_roots_except(directory, None).await
+}
+
+async fn remove_roots_except(directory: &Path, kept: Option<&PathBuf>) -> io::Result<()> {
+    files::remove(&directory.join(FRESH)).await?;
+    for entry in std::fs::read_dir(directory)? {
+        let entry = entry?;
+        if entry.file_name().to_string_lossy().starts_with(KEPT) && Some(&entry.path()) != kept {
+            files::remove(&entry.path()).await?;
+        }
+    }
+    Ok(())
+}
+
+/// An empty root disk of `bytes`, for a guest that moves here. A kept one gets its name from [`keep_copied_root`].
+pub(super) async fn prepare_copy(
+    directory: &Path,
+    disks: &Disks,
+    image: &ImageRef,
+    file: &Path,
+    bytes: u64,
+) -> io::Result<Disk> {
+    let path = directory.join(FRESH);
+    let disk = Disk { ephemeral: !disks.keep_root, ..Disk::writable(&path, "root") };
+    if image.kind != ImageKind::System {
+        return files::create(&path, bytes).await.map(|_| disk);
+    }
+    files::create(&path, 0).await?;
+    qemu_img("create", &path, bytes).await?;
+    Ok(Disk { format: Format::Qcow2, backing: Some(file.to_owned()), ..disk })
+}
+
+/// The copy of the root disk is complete. Durable on return, if the VM keeps its root.
+pub(crate) async fn keep_copied_root(directory: &Path, spec: &StartVm) -> io::Result<()> {
+    let options = spec.options.as_ref().filter(|options| options.disks.keep_root);
+    match options.and_then(|options| options.image.as_ref()).filter(|image| image.kind != ImageKind::Template) {
+        Some(image) => files::publish(&directory.join(FRESH), &kept_path(directory, image)).await,
+        None => Ok(()),
+    }
 }
 
 /// Whether the last start of the VM in `directory` was given a root disk that is kept.

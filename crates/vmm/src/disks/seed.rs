@@ -9,7 +9,7 @@ use super::{Disk, files};
 use crate::event::StartVm;
 use crate::image::GUEST_AGENT;
 
-const FILE: &str = "seed.disk";
+pub(crate) const FILE: &str = "seed.disk";
 /// A boothook, because the user's `runcmd`, `bootcmd` or `write_files` would replace those of a cloud-config.
 const VENDOR_DATA: &[u8] = include_bytes!("vendor-data");
 const NO_USER_DATA: &str = "#cloud-config\n{}\n";

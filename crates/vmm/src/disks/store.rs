@@ -63,11 +63,17 @@ impl VolumeStore {
     }
 
     /// The file of a volume, or of one of its snapshots.
-    pub(super) fn file(&self, id: u64, snapshot: Option<u64>) -> PathBuf {
+    pub(crate) fn file(&self, id: u64, snapshot: Option<u64>) -> PathBuf {
         self.directory(id).join(snapshot.map_or("disk".to_owned(), |snapshot| format!("snapshot-{snapshot}")))
     }
 
-    pub(super) async fn reserve(&self, id: u64) -> Reservation {
+    /// The ids of the snapshots that a volume has on this host.
+    pub(crate) fn snapshots(&self, id: u64) -> Vec<u64> {
+        let files = std::fs::read_dir(self.directory(id)).into_iter().flatten().flatten();
+        files.filter_map(|file| file.file_name().to_str()?.strip_prefix("snapshot-")?.parse().ok()).collect()
+    }
+
+    pub(crate) async fn reserve(&self, id: u64) -> Reservation {
         Reservation { id, _guard: self.lock(Key::Volume(id)).await }
     }
 
@@ -88,13 +94,18 @@ impl VolumeStore {
         serial: &str,
     ) -> io::Result<Disk> {
         self.exports.server().await.await_available(grant).await?;
+        Ok(self.export(grant, number, serial).await)
+    }
+
+    /// The same without waiting.
+    pub(super) async fn export(&self, grant: compute::VolumeGrant, number: usize, serial: &str) -> Disk {
         let volume = Some(self.reserve(grant.volume).await);
-        Ok(Disk {
+        Disk {
             read_only: !grant.writes,
             volume,
             is_export: true,
             ..Disk::writable(crate::shim::exports::path(number), serial)
-        })
+        }
     }
 
     /// The volume as a disk. Waits for a copy that is being made of it.

@@ -8,7 +8,7 @@ pub(crate) mod setup;
 mod terminal;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use base::{ErrorCode, VmId};
@@ -30,11 +30,33 @@ pub struct Guest {
     outdated: AtomicBool,
     /// It is a whole system that has booted without an agent so far.
     agentless: AtomicBool,
+    /// Its program's output has been read up to here.
+    log_offset: AtomicU64,
+    /// The same for its former host, until this one begins to read.
+    inherited_log_offset: AtomicU64,
 }
 
 impl Guest {
     pub(crate) fn new(console: Terminal, calls: Calls) -> Arc<Guest> {
-        Arc::new(Guest { console, calls, ready: false.into(), outdated: false.into(), agentless: false.into() })
+        Arc::new(Guest {
+            console,
+            calls,
+            ready: false.into(),
+            outdated: false.into(),
+            agentless: false.into(),
+            log_offset: 0.into(),
+            inherited_log_offset: 0.into(),
+        })
+    }
+
+    pub(crate) fn log_offset(&self) -> u64 {
+        self.log_offset.load(Ordering::SeqCst)
+    }
+
+    /// Skips the output that the guest's former host has stored.
+    pub(crate) fn continue_log_at(&self, offset: u64) {
+        self.log_offset.store(offset, Ordering::SeqCst);
+        self.inherited_log_offset.store(offset, Ordering::SeqCst);
     }
 
     pub async fn command(&self, id: String, action: Action) -> Result<Answer, Refusal> {

@@ -129,7 +129,8 @@ impl Follower {
 
     /// Returns when the agent needs its set-up. A clone is busy until it has that.
     async fn follow(&mut self, is_set_up: bool) {
-        let (mut seen, mut log_offset) = (Status::default(), 0);
+        let mut seen = Status::default();
+        let mut log_offset = self.guest.inherited_log_offset.swap(0, Ordering::SeqCst);
         loop {
             match self.guest.calls.call(Request::Watch { seen: seen.clone(), log_offset }).await {
                 Ok(Answer::Status { status, mut log }) => {
@@ -139,6 +140,7 @@ impl Follower {
                         texts.map(|text| pause_after(text.as_bytes())).sum::<Duration>() + pause_after(&log.bytes);
                     log.bytes.truncate(LOG_CHUNK_BYTES_MAX);
                     log_offset = log.end();
+                    self.guest.log_offset.store(log_offset, Ordering::SeqCst);
                     self.tell(&status, log.bytes).await;
                     seen = status;
                     sleep(pause).await;

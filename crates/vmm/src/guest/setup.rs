@@ -166,6 +166,7 @@ mod tests {
             cluster_version: base::ClusterVersion::NEWEST,
             is_resumed: false,
             volumes: Vec::new(),
+            mobility: None,
         };
         for conventions in [None, Some(compute::Conventions::Docker)] {
             let setup = plan(&start, &VmOptions { conventions, ..options.clone() }, "node1").unwrap();

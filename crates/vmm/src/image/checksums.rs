@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 
 /// One line per file, as `b3sum` writes and checks them.
-const FILE: &str = "B3SUMS";
+pub(super) const FILE: &str = "B3SUMS";
 
 /// Adds the checksums of all files in `directory`.
 pub(crate) fn write(directory: &Path) -> io::Result<()> {

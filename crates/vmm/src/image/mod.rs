@@ -52,6 +52,14 @@ const INPUT_BYTES_MAX: u64 = 512 << 20;
 /// Told what is being done while it takes long.
 pub(crate) type Progress = Arc<dyn Fn(&str) + Send + Sync>;
 
+/// The names of the files in an image's directory.
+pub(crate) const BOOT_FILES: [&str; 3] = ["kernel", "initrd", "modules"];
+
+/// Identifies the content of an image's directory.
+pub(crate) fn boot_checksums(directory: &Path) -> io::Result<String> {
+    std::fs::read_to_string(directory.join(checksums::FILE))
+}
+
 /// What a guest boots from.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct BootFiles {
@@ -65,6 +73,25 @@ pub(crate) struct BootFiles {
 }
 
 impl BootFiles {
+    fn in_directory(directory: &Path) -> BootFiles {
+        let [kernel, initrd, modules] = BOOT_FILES.map(|name| directory.join(name));
+        BootFiles { kernel, initrd, modules, missing_drivers: Vec::new() }
+    }
+
+    /// Takes the files that were copied from another host, if they have these checksums.
+    pub(crate) async fn adopt(directory: PathBuf, expected: String) -> io::Result<BootFiles> {
+        std::fs::write(directory.join(checksums::FILE), expected)?;
+        BootFiles::verified(directory).await
+    }
+
+    async fn verified(directory: PathBuf) -> io::Result<BootFiles> {
+        let files = BootFiles::in_directory(&directory);
+        match tokio::task::spawn_blocking(move || checksums::verify(&directory)).await?? {
+            Some(true) => Ok(files),
+            _ => Err(io::Error::other("the guest's kernel or its modules are damaged")),
+        }
+    }
+
     /// Fails if the kernel lacks a driver that a VM with these options needs.
     pub(crate) fn check_drivers(&self, options: Option<&compute::VmOptions>) -> Result<(), ImageError> {
         let needed: Vec<_> =
@@ -148,6 +175,17 @@ impl ImageStore {
         ImageStore { root, kernel, minimal: Mutex::new(None) }
     }
 
+    /// The image with these [checksums](boot_checksums), if it is here and sound.
+    pub(crate) async fn find(&self, wanted: &str) -> Option<BootFiles> {
+        let mut directories = std::fs::read_dir(&self.root).ok()?.flatten().map(|entry| entry.path());
+        let directory = directories.find(|directory| boot_checksums(directory).is_ok_and(|sums| sums == wanted))?;
+        let checked = self.minimal.try_lock().ok().and_then(|made| made.clone());
+        match checked.filter(|files| files.kernel.starts_with(&directory)) {
+            Some(files) => Some(files),
+            None => BootFiles::verified(directory).await.ok(),
+        }
+    }
+
     /// The image `name`, which is built if it does not exist yet. That may include a download of 30 MB.
     pub(crate) async fn ensure(&self, name: &str, progress: Progress) -> Result<BootFiles, ImageError> {
         if !IMAGES.contains(&name) {
@@ -194,12 +232,8 @@ fn make_minimal(root: &Path, kernel: Option<&Path>, progress: &Progress) -> Resu
     };
     let busybox = read_busybox()?;
     let directory = root.join(inputs_hash(&kernel, &on_demand, &busybox).to_hex().as_str());
-    let files = BootFiles {
-        kernel: directory.join("kernel"),
-        initrd: directory.join("initrd"),
-        modules: directory.join("modules"),
-        missing_drivers: named::missing_drivers(&source, &on_demand),
-    };
+    let missing_drivers = named::missing_drivers(&source, &on_demand);
+    let files = BootFiles { missing_drivers, ..BootFiles::in_directory(&directory) };
     if directory.exists() {
         if checksums::verify(&directory).map_err(io_error(&directory))? == Some(true) {
             return Ok(files);

@@ -50,6 +50,15 @@ pub(crate) enum LaunchError {
     /// The shim's own report of why it could not start the hypervisor.
     #[error("{0}")]
     ShimFailed(String),
+    /// The connection with the source of a move has failed.
+    #[error("the copy broke off: {0}")]
+    Source(io::Error),
+    #[error("this host {0}")]
+    Incompatible(String),
+    #[error("cannot store the guest's files: {}", crate::disks::explain(.0))]
+    Copy(io::Error),
+    #[error("cannot load the guest: {0}")]
+    Load(io::Error),
     #[error("{hypervisor} {failure}{log_quote}")]
     Hypervisor { hypervisor: String, failure: HypervisorFailure, log_quote: String },
 }
@@ -67,6 +76,8 @@ pub(crate) enum HypervisorFailure {
     NotLoaded(std::io::Error),
     #[error("cannot continue the saved guest: this host's processor lacks {}, as after an update of its microcode or kernel; {SAVE_AGAIN}", .0.join(", "))]
     LacksCpuFeatures(Vec<String>),
+    #[error("exited while it received the guest")]
+    ExitedWhileReceiving,
     #[error("exited immediately{}", .0.map(|status| format!(" ({status})")).unwrap_or_default())]
     Exited(Option<ExitStatus>),
     #[error("did not open its control socket within {limit:?}: {error}")]

@@ -96,6 +96,12 @@ impl Fence {
         Ok(())
     }
 
+    /// The hypervisor has ended, so there is no guest left to fence. Returns once its network is no relay any more.
+    pub(super) async fn outlive_hypervisor(self) -> io::Result<()> {
+        self.kill_timer.set(None)?;
+        self.network.finish_relay().await
+    }
+
     fn wake_at(&self, time: Option<Duration>) -> io::Result<()> {
         let it_value = Timespec::try_from(time.unwrap_or_default()).map_err(io::Error::other)?;
         let once = Itimerspec { it_interval: Timespec::default(), it_value };

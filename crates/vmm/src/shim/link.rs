@@ -127,6 +127,15 @@ impl Shim {
         })
     }
 
+    /// Lets a shim that has become a relay end by itself.
+    pub(crate) fn let_go(self) {
+        let Shim { mut process, cgroup, .. } = self;
+        tokio::spawn(async move {
+            process.exited().await;
+            cgroup::remove(cgroup.as_deref());
+        });
+    }
+
     /// Kills it, and blocks until it is gone.
     pub(crate) fn end(&self) {
         self.process.end();

@@ -32,5 +32,14 @@ pub(crate) const UNREAD_CONSOLE_FILE: &str = "console.unread";
 pub(crate) const CONSOLE_FD: i32 = 3;
 pub(crate) const NETWORK_FD: i32 = 4;
 const LIFELINE_FD: i32 = 5;
+/// It follows those of the volumes.
+const MOVE_DIRECTORY_FD: i32 = 6 + compute::VM_VOLUMES_MAX as i32;
+/// The folder for the sockets of a move, in the VM's directory.
+pub(crate) const MOVE_DIRECTORY: &str = "move";
 /// A shim exits with its hypervisor's code, or with this plus the signal that killed it, as a shell does.
 const EXIT_BY_SIGNAL: i32 = 128;
+
+/// The path at which a hypervisor finds a socket in [`MOVE_DIRECTORY`]. It cannot enter the VM's directory.
+pub(crate) fn move_socket(name: &str) -> String {
+    format!("/proc/self/fd/{MOVE_DIRECTORY_FD}/{name}")
+}

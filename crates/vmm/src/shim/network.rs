@@ -2,13 +2,16 @@
 
 use std::io;
 use std::os::unix::net::UnixStream;
-use std::thread::Thread;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
 
 use tokio::sync::{oneshot, watch};
 
 pub(super) struct NetworkThread {
     paused: watch::Sender<bool>,
-    thread: Thread,
+    thread: JoinHandle<()>,
+    is_relay: Arc<AtomicBool>,
 }
 
 /// Says how the network ended. It is closed without a value after a panic.
@@ -20,6 +23,7 @@ impl NetworkThread {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let ((paused, pauses), (end, ended)) = (watch::channel(true), oneshot::channel());
         let ports = network.ports()?;
+        let is_relay = network.is_relay();
         let run = async move {
             let frames = super::serve::register(frames)?;
             tokio::select! {
@@ -31,12 +35,22 @@ impl NetworkThread {
         let thread = std::thread::Builder::new().name("guest-network".into()).spawn(move || {
             let _ = end.send(runtime.block_on(run));
         })?;
-        Ok((NetworkThread { paused, thread: thread.thread().clone() }, ended))
+        Ok((NetworkThread { paused, thread, is_relay }, ended))
     }
 
     pub(super) fn set_paused(&self, paused: bool) {
         self.paused.send_replace(paused);
-        self.thread.unpark();
+        self.thread.thread().unpark();
+    }
+
+    /// Waits for the end of a relay. Any other network ends with the process.
+    pub(super) async fn finish_relay(self) -> io::Result<()> {
+        if self.is_relay.load(Ordering::SeqCst) {
+            self.set_paused(false);
+            let thread = self.thread;
+            tokio::task::spawn_blocking(|| thread.join().map_err(|_| io::Error::other("the relay panicked"))).await??;
+        }
+        Ok(())
     }
 }
 

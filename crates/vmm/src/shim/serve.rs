@@ -1,15 +1,18 @@
 //! The shim's process: starts the hypervisor, gives up its privileges, and serves daemons until the hypervisor ends.
+//! If the guest has moved away, the shim stays as the relay of its connections.
 //!
 //! The hypervisor is killed by the kernel when the shim exits, so exiting is the safe answer to every error.
 
-use std::fs::File;
+use std::fs::{File, Permissions};
 use std::io::{self, Write};
 use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream as StdStream;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitCode, ExitStatus, Stdio};
 use std::time::Duration;
 
+use rustix::fs::{Mode, OFlags};
 use rustix::process::Pid;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::process::Child;
@@ -19,6 +22,7 @@ use super::fence::{Fence, State};
 use super::network::{Ended, NetworkThread};
 use super::protocol::{Connection, Plan, Spawned};
 use super::{CONSOLE_FD, EXIT_BY_SIGNAL, LIFELINE_FD, NETWORK_FD, SOCKET, UNREAD_CONSOLE_FILE, console};
+use super::{MOVE_DIRECTORY, MOVE_DIRECTORY_FD};
 use crate::backend::CONSOLE_SOCKET;
 use crate::confinement::user;
 use crate::sys;
@@ -79,6 +83,7 @@ impl Server {
         sys::inherit(&mut command, far_console, CONSOLE_FD)?;
         sys::inherit(&mut command, far_frames, NETWORK_FD)?;
         super::exports::listen(plan.exports, &mut command)?;
+        sys::inherit(&mut command, open_move_directory()?, MOVE_DIRECTORY_FD)?;
         let lifeline = sys::lifeline(&mut command, LIFELINE_FD)?;
         user::restrict_children()?;
         let hypervisor = tokio::process::Command::from(command)
@@ -120,8 +125,15 @@ impl Server {
         };
         // On a full disk the output is lost, but the exit status still counts.
         let _ = self.unread.write_all(&self.console.await?);
-        Ok(exit)
+        self.fence.outlive_hypervisor().await.map(|()| exit)
     }
+}
+
+fn open_move_directory() -> io::Result<OwnedFd> {
+    std::fs::create_dir_all(MOVE_DIRECTORY)?;
+    // The VM's directory keeps everybody else out.
+    std::fs::set_permissions(MOVE_DIRECTORY, Permissions::from_mode(0o711))?;
+    Ok(rustix::fs::open(MOVE_DIRECTORY, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?)
 }
 
 async fn network_failure(ended: Ended) -> io::Error {

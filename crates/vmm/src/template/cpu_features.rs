@@ -11,11 +11,11 @@ use serde_json::{Value, json};
 use crate::disks::monitor::{Monitor, said};
 
 #[derive(PartialEq, Eq, Debug)]
-pub(super) struct CpuFeatures(BTreeSet<String>);
+pub(crate) struct CpuFeatures(BTreeSet<String>);
 
 impl CpuFeatures {
     /// Those that this QEMU gives its guest.
-    pub(super) async fn of_host(monitor: &mut Monitor) -> io::Result<CpuFeatures> {
+    pub(crate) async fn of_host(monitor: &mut Monitor) -> io::Result<CpuFeatures> {
         let arguments = json!({ "type": "static", "model": { "name": "host" } });
         CpuFeatures::from_expansion(&monitor.execute("query-cpu-model-expansion", arguments).await?)
     }
@@ -26,16 +26,16 @@ impl CpuFeatures {
         Ok(CpuFeatures(present.map(|(name, _)| name.clone()).collect()))
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> CpuFeatures {
+    pub(crate) fn decode(bytes: &[u8]) -> CpuFeatures {
         CpuFeatures(String::from_utf8_lossy(bytes).lines().map(str::to_owned).collect())
     }
 
-    pub(super) fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         self.0.iter().flat_map(|name| name.bytes().chain([b'\n'])).collect()
     }
 
     /// The features of `saved` that this processor does not have.
-    pub(super) fn lacks(&self, saved: &CpuFeatures) -> Vec<String> {
+    pub(crate) fn lacks(&self, saved: &CpuFeatures) -> Vec<String> {
         saved.0.difference(&self.0).cloned().collect()
     }
 }

@@ -15,10 +15,11 @@ use guest_protocol::Request;
 use serde_json::json;
 use tokio::task::spawn_blocking;
 
-use self::cpu_features::CpuFeatures;
+pub(crate) use self::cpu_features::CpuFeatures;
 use crate::disks::monitor::Monitor;
 use crate::disks::{check_space, saved};
 use crate::launch::{HypervisorFailure, LaunchError};
+use crate::migration::machine::Machine;
 use crate::{Accelerator, Hypervisor, Vmm};
 
 /// Each part of the file begins at a multiple of this, and is padded to one of a sector.
@@ -36,6 +37,12 @@ static PROCESSOR: LazyLock<String> = LazyLock::new(|| {
     };
     format!("{} (family {}, model {})", field("model name"), field("cpu family"), field("model"))
 });
+
+/// The model of this host's processor.
+#[must_use]
+pub fn processor() -> &'static str {
+    &PROCESSOR
+}
 
 /// `microvm` has no versioned machine types. The processor matters under emulation too, because a guest counts its cycles.
 fn platform(hypervisor: &Hypervisor) -> String {
@@ -125,6 +132,14 @@ impl Vmm {
         let directory = &self.host.directory(vm);
         check_space(directory, (spec.memory_mib << 20) + 2 * spec.imported_image().map_or(0, |image| image.bytes))?;
         let _turn = self.host.volumes.monitor_turn(vm).await;
+        if crate::migration::is_halted(directory) {
+            return Err(io::Error::other("the VM is moving to another node"));
+        }
+        // An older release has recorded none, and has given the guest neither padding nor a model.
+        let machine = Machine::read(directory).ok();
+        let memory_padding = machine.as_ref().map(|machine| machine.memory_padding).filter(|bytes| *bytes > 0);
+        let cpu_model = machine.and_then(|machine| machine.cpu_model);
+        let memory_bytes = (spec.memory_mib << 20) + memory_padding.unwrap_or(0);
         let mut monitor = Monitor::connect(directory).await.map_err(|error| {
             io::Error::other(format!("{error}; a VM that an older release has started must be restarted first"))
         })?;
@@ -133,7 +148,7 @@ impl Vmm {
             monitor.execute("stop", json!({})).await?;
             let root = saved::copy(&mut monitor, directory, saved::ROOT).await?;
             check_space(directory, spec.memory_mib << 20)?;
-            io::Result::Ok((root, save_memory(&mut monitor, file, spec.memory_mib << 20).await?))
+            io::Result::Ok((root, save_memory(&mut monitor, file, memory_bytes).await?))
         };
         let captured = captured.await;
         let continued = monitor.execute("cont", json!({})).await;
@@ -157,7 +172,7 @@ impl Vmm {
                 }
             }
             let mut cpu_features = None;
-            if hypervisor.accelerator == Accelerator::Kvm && version >= ClusterVersion::V5 {
+            if hypervisor.accelerator == Accelerator::Kvm && version >= ClusterVersion::V5 && cpu_model.is_none() {
                 let features = CpuFeatures::of_host(&mut monitor).await?;
                 cpu_features = Some(append(file, io::Cursor::new(features.encode())).await?);
             }
@@ -170,6 +185,8 @@ impl Vmm {
                 disks,
                 cpu_features,
                 had_egress_rules: None,
+                cpu_model,
+                memory_padding,
             })
         };
         let outcome = packed.await;
@@ -197,7 +214,7 @@ impl Vmm {
 /// Writes the memory of a stopped guest to the start of `file`, and returns the rest of its state.
 async fn save_memory(monitor: &mut Monitor, file: &File, bytes: u64) -> io::Result<Vec<u8>> {
     let file = file.try_clone()?;
-    file.set_len(bytes)?;
+    file.set_len(bytes.next_multiple_of(ALIGNMENT))?;
     monitor.execute("migrate-set-parameters", json!({ "max-bandwidth": 1_u64 << 40 })).await?;
     let stream = BufReader::with_capacity(1 << 20, monitor.begin_migration("migrate").await?);
     let state = spawn_blocking(move || stream::split(stream, &file, bytes)).await?;
