@@ -1,9 +1,9 @@
 //! Follows replicas and VMs that move to other nodes.
 
-use base::{ErrorCode, GroupId, Millis};
+use base::{ErrorCode, GroupId, Millis, NodeId};
 use futures::StreamExt;
 use metadata::Metadata;
-use ports::Ports;
+use ports::{CountRelays, Ports};
 use rpc::{Call, OpError, Typed, human};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -33,6 +33,19 @@ pub(crate) fn follow<F>(call: Call<Ports>, timeout_s: Option<u32>, look: F) -> T
 where
     F: Fn(&Metadata, &[NodeAnswer]) -> Result<State, OpError> + Send + Sync + 'static,
 {
+    follow_with_relays(call, timeout_s, None, move |metadata, asked, _| look(metadata, asked))
+}
+
+/// The same, and `look` also gets the number of relays on `node`.
+pub(crate) fn follow_with_relays<F>(
+    call: Call<Ports>,
+    timeout_s: Option<u32>,
+    node: Option<NodeId>,
+    look: F,
+) -> Typed<Progress>
+where
+    F: Fn(&Metadata, &[NodeAnswer], u64) -> Result<State, OpError> + Send + Sync + 'static,
+{
     let began = call.clock.now().mono;
     let next = move |going_on: Option<(Call<Ports>, F, String)>| async move {
         let Some((mut call, look, last)) = going_on else { return Ok(None) };
@@ -42,7 +55,17 @@ where
             call.deadline = now.plus(base::limits::REQUEST_DEADLINE_DEFAULT);
             let elapsed_ms = now.since(began).0;
             let asked = ask_every_node(&call, &metadata).await;
-            match look(&metadata, &asked)? {
+            let relays = match node.filter(|node| metadata.nodes.contains_key(node)) {
+                // A node that does not answer, or is of an earlier release, carries nothing.
+                Some(node) => call
+                    .context
+                    .hosts
+                    .call(node, call.clock.now().mono.plus(LOOK_PAUSE), CountRelays {})
+                    .await
+                    .unwrap_or(0),
+                None => 0,
+            };
+            match look(&metadata, &asked, relays)? {
                 State::Done(state) => return Ok(Some((Progress { elapsed_ms, done: true, state }, None))),
                 State::Moving(state) if timeout_s.is_some_and(|limit| elapsed_ms >= u64::from(limit) * 1_000) => {
                     return Err(OpError::new(ErrorCode::DeadlineExceeded, state).hint("the move continues"));

@@ -73,6 +73,10 @@ impl SilentNodes {
         self.get(metadata, node).or_else(paused)
     }
 
+    pub fn has(&self, node: NodeId) -> bool {
+        self.nodes.contains_key(&node)
+    }
+
     pub fn get(&self, metadata: &Metadata, node: NodeId) -> Option<Silence> {
         let ms = *self.nodes.get(&node)?;
         let name = node_name(metadata, node);

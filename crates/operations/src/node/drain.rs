@@ -1,13 +1,20 @@
 //! `node.drain`: moves a node's work to other nodes for a while.
 
-use metadata::Command;
+use metadata::{Command, NodeLifecycle};
 use ports::Ports;
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::plan::{Plan, PlannedVm, plan};
 use super::{NodeRemovalStatus, change, going, left};
 use crate::common::{find_node, latest};
+
+const DOCS: &str = "Other nodes take over its leaderships. Its guests move live, two at a time, with their disks. A guest that \
+                    cannot is started again on another node, unless a local volume or a kept root disk holds it here; the answer \
+                    says what becomes of each, and why. Nothing new is placed on the node. Replicas of volumes move if another \
+                    node lacks one; all other replicas stay and keep up to date. A drained node stays drained when it restarts: \
+                    end it with `node resume`.";
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -15,22 +22,22 @@ struct Input {
     /// The node's name or id.
     #[schemars(length(min = 1, max = 63))]
     node: String,
-    /// Also move its local volumes, to nodes on which their VMs fit. These stop while they are copied.
+    /// Also move the local volumes that no guest takes along. Their VMs stop while they are copied.
     #[serde(default)]
     move_volumes: bool,
+    /// Only show what would become of its VMs.
+    #[serde(default)]
+    dry_run: bool,
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
     let route = (Method::Post, "/v1/nodes/{node}/drain");
     Operation::new("node.drain", "Move a node's work away, for example before maintenance", route, run)
-        .docs(
-            "Other nodes take over its leaderships. Its VMs are stopped and started on other nodes; those that may run only on \
-             this node wait. VMs with a local volume or a kept root disk stay and keep running; the answer names what \
-             cannot move. Nothing new is placed on it. Replicas of volumes move if another node lacks one; all other \
-             replicas stay and keep up to date. A drained node stays \
-             drained when it restarts: end it with `node resume`.",
-        )
-        .examples(&[Example { command: "muster node drain node2", says: "prepare node2 for maintenance" }])
+        .docs(DOCS)
+        .examples(&[
+            Example { command: "muster node drain node2 --dry-run", says: "show what would become of its VMs" },
+            Example { command: "muster node drain node2 --wait", says: "prepare node2 for maintenance" },
+        ])
         .changes_state(Permission::Admin, Idempotency::Idempotent)
         .positional(&["node"])
         .follow_up(super::wait::FLAG)
@@ -38,7 +45,12 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<NodeRemovalStatus, OpError> {
-    let node = find_node(&*latest(&call).await?, &input.node)?;
+    let metadata = latest(&call).await?;
+    let node = find_node(&metadata, &input.node)?;
+    if input.dry_run {
+        let Plan { vms: plan, unmovable } = plan(&metadata, node, NodeLifecycle::Draining);
+        return Ok(NodeRemovalStatus { plan, unmovable, ..going(&metadata, node) });
+    }
     let status = change(&call, node, Command::DrainNode { node, drain: true }).await?;
     if !input.move_volumes {
         return Ok(status);
@@ -51,9 +63,16 @@ async fn run(call: Call<Ports>, input: Input) -> Result<NodeRemovalStatus, OpErr
 
 fn text(node: NodeRemovalStatus) -> String {
     let name = human::one_line(&node.name);
-    let mut text = format!("{name} is draining: {}; follow its progress with `muster node list`", left(&node));
-    for reason in &node.unmovable {
-        text += &format!("\n{}", human::one_line(reason));
+    let mut text = match node.lifecycle.as_str() {
+        "draining" => format!("{name} is draining: {}; follow its progress with `muster node list`", left(&node)),
+        other => format!(
+            "{name} is {} and has {}; nothing was changed",
+            human::one_line(other),
+            human::count(node.vms, "VM")
+        ),
+    };
+    for line in node.plan.iter().map(PlannedVm::text).chain(node.unmovable) {
+        text += &format!("\n{}", human::one_line(&line));
     }
     text
 }

@@ -1,7 +1,8 @@
 //! Nodes of the cluster: their state, and how they leave.
 
-use base::{ErrorCode, Millis, NodeId};
-use compute::{Placement, VmDesired, place};
+use std::collections::BTreeSet;
+
+use base::{ErrorCode, Millis, NodeId, VmId};
 use metadata::{Command, Metadata, NodeLifecycle};
 use ports::{Ports, node_name};
 use rpc::human::count;
@@ -17,6 +18,7 @@ mod inspect;
 pub(crate) mod leave;
 pub(crate) mod list;
 pub(crate) mod peers;
+mod plan;
 pub(crate) mod remove;
 pub(crate) mod replace;
 pub(crate) mod report;
@@ -65,6 +67,9 @@ pub(crate) struct NodeRemovalStatus {
     pub vms: usize,
     /// Those of them that cannot run elsewhere, each with the reason.
     pub unmovable: Vec<String>,
+    /// What becomes of each VM that should run there.
+    #[serde(default)]
+    pub plan: Vec<plan::PlannedVm>,
     /// The local volumes on it. No other node has a copy.
     pub volumes: Vec<String>,
 }
@@ -77,45 +82,15 @@ pub(crate) fn going(metadata: &Metadata, node: NodeId) -> NodeRemovalStatus {
     let name = departed.unwrap_or_else(|| node_name(metadata, node));
     let volumes =
         metadata.volumes_on(node).filter(|volume| !volume.is_leftover()).map(|volume| volume.name.clone()).collect();
-    let unmovable = unmovable(metadata, node);
-    NodeRemovalStatus { id: node.0, name, lifecycle: lifecycle.into(), replicas, vms, unmovable, volumes }
+    let handing_over = metadata.nodes.get(&node).map(|it| it.lifecycle).filter(|it| it.hands_over());
+    let plan::Plan { vms: plan, unmovable } = handing_over.map(|it| plan::plan(metadata, node, it)).unwrap_or_default();
+    NodeRemovalStatus { id: node.0, name, lifecycle: lifecycle.into(), replicas, vms, unmovable, plan, volumes }
 }
 
-/// The VMs that a node which hands over its work cannot pass on, and what becomes of them.
-fn unmovable(metadata: &Metadata, node: NodeId) -> Vec<String> {
-    let mut lines = Vec::new();
-    let Some(lifecycle) = metadata.nodes.get(&node).map(|it| it.lifecycle).filter(|it| it.hands_over()) else {
-        return lines;
-    };
-    let mut hosts = metadata.vm_hosts(None, |_| true);
-    for vm in metadata.vms.values().filter(|vm| vm.is_on(node) && vm.desired != VmDesired::Deleted) {
-        if metadata.awaits_volume(&vm.spec) {
-            continue;
-        }
-        if let Some(tie) = vm.tie() {
-            let fate = if lifecycle == NodeLifecycle::Removing { "cannot move" } else { "stays" };
-            lines.push(format!("VM {} {fate}: {tie}", vm.name));
-        } else if vm.desired == VmDesired::Running {
-            match place(&metadata.vm_demand(vm, &vm.spec), &hosts) {
-                Placement::On { node, .. } => {
-                    hosts.iter_mut().filter(|host| host.node == node).for_each(|host| host.add(&vm.name, &vm.spec));
-                }
-                Placement::Nowhere { .. } if metadata.is_displaced(vm) => {
-                    lines.push(format!(
-                        "replica {} fits on no other node: it stops unless its app has no other ready replica",
-                        vm.name
-                    ));
-                }
-                Placement::Nowhere { .. } => {
-                    lines.push(format!(
-                        "VM {0} stops and waits: no other node can take it (`muster vm explain {0}`)",
-                        vm.name
-                    ));
-                }
-            }
-        }
-    }
-    lines
+/// The VMs whose guests a drain of the node moves live.
+pub(crate) fn moving_live(metadata: &Metadata, node: NodeId) -> BTreeSet<VmId> {
+    let fates = metadata.drain_plan(node, &mut metadata.vm_hosts(None, |_| true));
+    fates.into_iter().filter(|(_, fate)| fate.is_live()).map(|(vm, _)| vm.id).collect()
 }
 
 /// Replicas and VMs on a node.
@@ -130,7 +105,9 @@ pub(crate) fn kept_by(metadata: &Metadata, node: NodeId) -> Option<String> {
     if !goes_already(metadata, node) {
         return None;
     }
-    if let Some((vm, tie)) = metadata.vms.values().filter(|vm| vm.is_on(node)).find_map(|vm| Some((vm, vm.tie()?))) {
+    let live = if is_removing(metadata, node) { BTreeSet::new() } else { moving_live(metadata, node) };
+    let mut staying = metadata.vms.values().filter(|vm| vm.is_on(node) && !live.contains(&vm.id));
+    if let Some((vm, tie)) = staying.find_map(|vm| Some((vm, vm.tie()?))) {
         return Some(format!("VM {} cannot move, because {tie}: update or delete it", vm.name));
     }
     let on = |partition: &metadata::PartitionRecord, node: NodeId| partition.replicas.iter().any(|r| r.node == node);

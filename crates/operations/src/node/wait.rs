@@ -9,7 +9,7 @@ use rpc::{Call, Example, FollowUp, Method, OpError, Operation, Scope, Typed, WRI
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{NodeRemovalStatus, find_going, going, kept_by};
+use super::{NodeRemovalStatus, find_going, going, kept_by, moving_live};
 use crate::common::{NodeAnswer, latest, statuses};
 use crate::moves::{self, Progress, State};
 
@@ -41,7 +41,14 @@ pub(super) fn operation() -> Operation<Ports> {
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Progress>, OpError> {
     let node = find_going(&*latest(&call).await?, &input.node)?;
-    Ok(moves::follow(call, input.timeout_s, move |metadata, asked| look(metadata, asked, node)))
+    let look = move |metadata: &Metadata, asked: &[NodeAnswer], relays| match look(metadata, asked, node)? {
+        State::Done(_) if relays > 0 => Ok(State::Moving(format!(
+            "{} still carries connections of guests that have left it",
+            metadata.member_name(node)
+        ))),
+        state => Ok(state),
+    };
+    Ok(moves::follow_with_relays(call, input.timeout_s, Some(node), look))
 }
 
 fn look(metadata: &Metadata, asked: &[NodeAnswer], node: NodeId) -> Result<State, OpError> {
@@ -71,9 +78,11 @@ fn draining(metadata: &Metadata, asked: &[NodeAnswer], node: NodeId, name: &str)
     let followed = elsewhere.filter(|view| view.role == "follower").map(|view| view.group);
     let led: std::collections::BTreeSet<_> =
         followed.filter(|group| leaders.get(group).is_some_and(|(leader, _)| *leader == node)).collect();
+    let live = moving_live(metadata, node);
     let moves = |vm: &&VmRecord| {
         let runs = vm.desired == VmDesired::Running && !matches!(vm.phase, VmPhase::Stopped | VmPhase::Failed);
-        vm.is_on(node) && runs && vm.tie().is_none()
+        let is_switching = vm.is_moving() && vm.migration().is_some_and(|it| it.from == node);
+        is_switching || (vm.is_on(node) && runs && (vm.tie().is_none() || live.contains(&vm.id)))
     };
     match (led.len(), metadata.vms.values().filter(moves).count()) {
         (0, 0) => volumes(metadata, node, name),

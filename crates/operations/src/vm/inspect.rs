@@ -44,6 +44,7 @@ const LINES: &[Column] = &[
     Column::plain("node", "/node"),
     Column::plain("pinned to", "/pinned_to"),
     Column::plain("placement", "/placement"),
+    Column::plain("last move", "/last_move/summary"),
     Column::plain("failover", "/failover"),
     Column::plain("epoch", "/epoch"),
     Column::plain("incarnation", "/incarnation"),

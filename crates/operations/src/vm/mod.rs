@@ -25,8 +25,10 @@ pub(crate) mod inspect;
 pub(crate) mod list;
 pub(crate) mod logs;
 pub(crate) mod metrics;
+mod migrate;
 pub(crate) mod phase;
 pub(crate) mod program;
+mod progress;
 mod references;
 mod restart;
 pub(crate) mod roles;
@@ -51,6 +53,8 @@ pub(crate) fn operations() -> Vec<rpc::Operation<ports::Ports>> {
         list::operation(),
         logs::operation(),
         metrics::operation(),
+        migrate::operation(),
+        progress::operation(),
         restart::operation(),
         rollback::operation(),
         start::operation(),
@@ -88,6 +92,9 @@ pub struct VmView {
     pub failover: String,
     /// Its node; null while it has none.
     pub node: Option<String>,
+    /// Its latest live move; null if there was none.
+    #[serde(default)]
+    pub last_move: Option<migrate::MoveView>,
     /// Counts how often it was assigned to a node. Anything that happens under an older epoch is ignored.
     pub epoch: u64,
     /// Counts its starts.
@@ -150,7 +157,10 @@ pub(crate) fn view(call: &Call<Ports>, metadata: &Metadata, vm: &VmRecord, silen
         unreachable_ms: silence.as_ref().and_then(|silence| silence.ms),
         reason: match &silence {
             Some(silence) => format!("{}; last known as {}", silence.reason, vm.phase.as_str().to_lowercase()),
-            None => vm.reason.clone(),
+            None => match vm.moving_to().filter(|_| vm.reason.is_empty()) {
+                Some(to) => format!("moving to {}", node_name(metadata, to)),
+                None => vm.reason.clone(),
+            },
         },
         health: vm.health().filter(|_| silence.is_none()).map(String::from),
         exit_code: vm.exit().and_then(|exit| exit.code),
@@ -161,6 +171,7 @@ pub(crate) fn view(call: &Call<Ports>, metadata: &Metadata, vm: &VmRecord, silen
             _ => "yes".into(),
         },
         node: vm.assignment.map(|assignment| node_name(metadata, assignment.node)),
+        last_move: migrate::view(call, metadata, vm),
         epoch: vm.epoch.0,
         incarnation: vm.incarnation.0,
         cpus: vm.spec.cpus,

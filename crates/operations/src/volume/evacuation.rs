@@ -26,8 +26,10 @@ pub(super) fn plan(metadata: &Metadata, node: NodeId, targets: &[NodeId]) -> (Ve
     let mut refusals = Vec::new();
     let mut seen = BTreeSet::new();
     let mut hosts = metadata.vm_hosts(None, |_| true);
+    let live = crate::node::moving_live(metadata, node);
     for volume in metadata.volumes_on(node).filter(|it| !it.is_converting() && !it.is_leftover()) {
-        if seen.contains(&volume.id) {
+        // A guest that moves live takes its volumes along.
+        if seen.contains(&volume.id) || metadata.volume_users(volume.id).any(|(vm, _)| live.contains(&vm.id)) {
             continue;
         }
         let (here, away): (Vec<_>, Vec<_>) =
