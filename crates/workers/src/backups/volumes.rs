@@ -92,7 +92,7 @@ impl Backups {
                 return Ok(None);
             };
             if current.local_node().is_none_or(|node| self.context.is_up(node)) && !metadata.volume_is_lost(current) {
-                if current.task.is_none() {
+                if current.task.is_none() && metadata.moving_user(current).is_none() {
                     return Ok(Some(current.clone()));
                 }
                 node_seen = self.context.now().mono;

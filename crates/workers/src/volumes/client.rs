@@ -49,6 +49,13 @@ impl VolumeClient {
             .map(drop)
     }
 
+    /// Returns a client that only reads and fences nobody, and the volume's blocks.
+    pub async fn look_on(context: &Context, grant: VolumeGrant) -> Result<(VolumeClient, u64)> {
+        let client = VolumeClient::for_task(context, grant.group);
+        let (_, blocks) = client.commit(&Command::Noop).await?;
+        Ok((client, blocks))
+    }
+
     /// Fences all earlier connections, and returns the volume's blocks. `connection` has to rise within a process.
     pub async fn attach(context: &Context, grant: VolumeGrant, connection: u64) -> Result<(VolumeClient, u64)> {
         let by = Attachment { revision: grant.revision, process: context.node.incarnation().0, connection };
