@@ -1,7 +1,7 @@
 //! The leader of `__meta` renews the leases of VMs, and takes a VM from its node when its lease has expired.
 
 use base::simulation::{Plant, planted};
-use base::{Millis, Mono};
+use base::{Millis, Mono, NodeId};
 use compute::{GrantedLeases, StartId, VmRecord};
 use metadata::{Command, Metadata, NodeLifecycle};
 
@@ -33,13 +33,15 @@ impl VmLeases {
     }
 
     /// Returns the leases that are granted. Nothing is written, so this works on a full disk too.
-    pub fn renew(&mut self, mut starts: Vec<StartId>, metadata: &Metadata, now: Mono) -> Vec<StartId> {
+    pub fn renew(&mut self, node: NodeId, mut starts: Vec<StartId>, metadata: &Metadata, now: Mono) -> Vec<StartId> {
         // A node that was declared dead may be alive: it loses its VMs like one that is.
         let removed = |vm: &VmRecord| {
             let node = vm.assignment.and_then(|assignment| metadata.nodes.get(&assignment.node));
             node.is_some_and(|node| node.lifecycle == NodeLifecycle::Removing)
         };
         starts.retain(|start| match metadata.vms.get(&start.vm) {
+            // A guest keeps its start when it moves, and its former host may not know yet.
+            Some(vm) if vm.start_id() == *start && vm.assignment.is_some_and(|it| it.node != node) => false,
             Some(vm) => !removed(vm) && self.granted.renew(*start, vm, now),
             None => planted(Plant::VmLeaseOfOldEpoch),
         });

@@ -145,7 +145,12 @@ impl NodeCore {
                     self.controllers.leases.keep(lease, &self.replicas.metadata, self.now.mono)
                 }
                 (Some(_), OnceConfirmed::RenewVms(starts)) => {
-                    let granted = self.controllers.vm_leases.renew(starts, &self.replicas.metadata, self.now.mono);
+                    let node = match asker.origin {
+                        Origin::Local(_) => self.me(),
+                        Origin::Remote { node, .. } => node,
+                    };
+                    let granted =
+                        self.controllers.vm_leases.renew(node, starts, &self.replicas.metadata, self.now.mono);
                     Ok(Reply::VmsRenewed(granted))
                 }
                 (None, _) => {
