@@ -92,6 +92,9 @@ pub struct Mobility {
     /// The processor model that the guest gets under KVM. Without one, it gets that of its first host.
     #[n(0)]
     pub cpu_model: Option<String>,
+    /// The release of the QEMU that runs the guest. Its host may have installed a newer one since.
+    #[n(1)]
+    pub qemu: Option<(u32, u32)>,
 }
 
 /// What a node's reconciler asks of its hypervisors for a move.

@@ -104,7 +104,8 @@ impl Metadata {
             failed_on: vm.migration().map(|it| it.failed_on.clone()).unwrap_or_default(),
             ..usual
         };
-        let source = vm.reporting_node().map(|node| self.platform(node)).unwrap_or_default();
+        let mut source = vm.reporting_node().map(|node| self.platform(node)).unwrap_or_default();
+        source.qemu = vm.mobility().and_then(|it| it.qemu).unwrap_or(source.qemu);
         let has_cpu_model = vm.mobility().is_some_and(|it| it.cpu_model.is_some());
         let judged = |host: &Host| {
             let differs = || self.platform(host.node).refusal(&source, has_cpu_model);
@@ -258,7 +259,17 @@ impl Metadata {
             Some(template) => template.cpu_model.clone(),
             None => self.cluster_setting::<String>(CPU_MODEL).filter(|model| model != CPU_MODEL_OF_HOST),
         };
-        (self.cluster_version >= ClusterVersion::V5 && vm.suspended().is_none()).then_some(Mobility { cpu_model })
+        (self.cluster_version >= ClusterVersion::V5 && vm.suspended().is_none())
+            .then_some(Mobility { cpu_model, qemu: None })
+    }
+
+    /// Notes the QEMU of a guest that has just started or arrived.
+    pub(crate) fn note_qemu(&self, vm: &mut VmRecord, before: &VmRecord) {
+        let runs_on = |vm: &VmRecord| vm.reporting_node().filter(|_| vm.phase == compute::VmPhase::Running);
+        let Some(node) = runs_on(vm).filter(|node| runs_on(before) != Some(*node)) else { return };
+        if let Some(mobility) = vm.service.as_mut().and_then(|service| service.mobility.as_mut()) {
+            mobility.qemu = Some(self.platform(node).qemu);
+        }
     }
 
     /// Publishes a change of the VM's move, and lets its volumes follow the decision.

@@ -317,6 +317,7 @@ impl Metadata {
             }
         }
         migration::settle(&mut vm, &before, context.now);
+        self.note_qemu(&mut vm, &before);
         if self.needs_no_lease(&vm) {
             service::release_lease(&mut vm);
         }

@@ -112,7 +112,8 @@ impl Reconciler {
             }
             // A stop waits until the guest runs, and can write out its disks.
             (Stage::Committed, _, Some(LocalState::Arriving)) => {}
-            (Stage::Committed, None | Some(Done::Abandoned), Some(state)) => {
+            (Stage::Committed, None | Some(Done::Abandoned), Some(state))
+            | (Stage::Committed, Some(Done::Began), Some(state @ LocalState::Down)) => {
                 self.moves.insert(vm.id, LocalMove { id, done: Done::Settled });
                 let event = match state {
                     LocalState::Up => VmReportEvent::Migration(id, MigrationReport::Arrived { pause_ms: None }),
