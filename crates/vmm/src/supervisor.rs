@@ -348,7 +348,9 @@ impl Supervisor {
         match self.phase {
             Phase::Idle => self.finished = true,
             Phase::Launching(_) => {
-                self.exited(ExitReason::HostShutdown, "this node is shutting down".to_owned());
+                self.keep_undecided(|this| {
+                    this.exited(ExitReason::HostShutdown, "this node is shutting down".to_owned())
+                });
                 self.finished = true;
             }
             Phase::Running(_) => self.end(Purpose::Shutdown, EndStep::Asked, grace),
@@ -375,7 +377,8 @@ impl Supervisor {
         if self.stop_moving()
             && let Phase::Running(running) = &mut self.phase
         {
-            running.lasting = None;
+            // Only a guest that runs elsewhere has nothing to write out.
+            running.lasting = running.lasting.filter(|_| !matches!(purpose, Purpose::Remove));
             step = EndStep::Killed;
         }
         let now = Instant::now();
@@ -476,7 +479,7 @@ impl Supervisor {
             }
             Some((Purpose::Shutdown, _)) => {
                 let reason = if unclean { ExitReason::UncleanShutdown } else { ExitReason::HostShutdown };
-                self.exited(reason, format!("this node is shutting down; {detail}"));
+                self.keep_undecided(|this| this.exited(reason, format!("this node is shutting down; {detail}")));
                 self.finished = true;
             }
             Some((Purpose::Finish(Exit { code, reason }), _)) => {

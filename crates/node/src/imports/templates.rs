@@ -67,6 +67,14 @@ impl Imports {
         };
         let suspended = async {
             let image = self.save(vmm, vm, name.clone(), true).await?;
+            // A guest that has moved since it was saved has run on, and one that has not must stay.
+            let _turn = vmm.prevent_moves(vm.id).await;
+            if self.handle.metadata().vms.get(&vm.id).is_some_and(|now| now.last_migration() != vm.last_migration()) {
+                return Err(Failure::new(
+                    ErrorCode::FailedPrecondition,
+                    format!("VM {} was moved while it was being saved", vm.name),
+                ));
+            }
             commit(Command::SuspendVm { guest: vm.start_id(), image: name.clone() }).await?;
             Ok(image)
         };

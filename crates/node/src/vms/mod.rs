@@ -285,7 +285,8 @@ pub(crate) async fn forward_events(
             report.event,
             VmReportEvent::Finished { .. } | VmReportEvent::Exited { .. } | VmReportEvent::Stopped
         );
-        if ends && handle.metadata().vms.get(&vm).is_some_and(|vm| vm.spec.attempt().is_some()) {
+        if ends && handle.metadata().vms.get(&vm).is_some_and(|vm| vm.spec.attempt().is_some() && vm.is_on(handle.me()))
+        {
             tokio::spawn(report_after_output(report, reports.clone(), console.clone()));
         } else if reports.send(Event::Vm(report)).await.is_err() {
             return;

@@ -43,7 +43,10 @@ impl Relays {
         host.services.serve(SERVICE, move |_, stream| accept(vms.clone(), stream));
         let count = Arc::<AtomicU64>::default();
         let counted = count.clone();
-        host.services.answer(move |CountRelays {}| std::future::ready(Ok(counted.load(Ordering::Relaxed))));
+        let vmm = host.vmm.clone();
+        host.services.answer(move |CountRelays {}| {
+            std::future::ready(Ok(vmm.departing_guests() as u64 + counted.load(Ordering::Relaxed)))
+        });
         Arc::new(Relays { handle: host.handle.clone(), services: host.services.clone(), count })
     }
 

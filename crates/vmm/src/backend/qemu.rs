@@ -106,6 +106,11 @@ pub(crate) fn hardware(hypervisor: &Hypervisor, guest: &Guest<'_>) -> Vec<String
     split_hardware(arguments(hypervisor.accelerator, guest)).0.into_iter().map(pinned).collect()
 }
 
+/// Whether another host's arguments describe a machine and nothing else.
+pub(crate) fn is_hardware(arguments: &[String]) -> bool {
+    split_hardware(arguments.iter().map(OsString::from).collect()).1.is_empty()
+}
+
 /// Returns the [`HARDWARE_FLAGS`] with their values, and the other arguments.
 fn split_hardware(arguments: Vec<OsString>) -> (Vec<OsString>, Vec<OsString>) {
     let mut follows_flag = false;

@@ -9,7 +9,8 @@ mod terminal;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::{Duration, Instant};
 
 use base::{ErrorCode, VmId};
 use guest_protocol::{Action, Answer, Refusal, Request};
@@ -20,6 +21,10 @@ pub use secrets::SecretSource;
 pub(crate) use secrets::Secrets;
 pub(crate) use session::{News, Session};
 pub use terminal::Terminal;
+
+/// Calls wait so long for the agent of a guest that has just moved here.
+const GREETED_WITHIN: Duration = Duration::from_secs(5);
+const GREETING_POLL: Duration = Duration::from_millis(10);
 
 /// A running guest. Each call fails if the guest refuses it, does not answer in time, or has ended.
 pub struct Guest {
@@ -34,6 +39,8 @@ pub struct Guest {
     log_offset: AtomicU64,
     /// The same for its former host, until this one begins to read.
     inherited_log_offset: AtomicU64,
+    /// When it has moved here.
+    arrived_at: OnceLock<Instant>,
 }
 
 impl Guest {
@@ -46,6 +53,7 @@ impl Guest {
             agentless: false.into(),
             log_offset: 0.into(),
             inherited_log_offset: 0.into(),
+            arrived_at: OnceLock::new(),
         })
     }
 
@@ -53,8 +61,9 @@ impl Guest {
         self.log_offset.load(Ordering::SeqCst)
     }
 
-    /// Skips the output that the guest's former host has stored.
-    pub(crate) fn continue_log_at(&self, offset: u64) {
+    /// The guest has moved here. Its former host has stored its output up to `offset`.
+    pub(crate) fn on_arrival(&self, offset: u64) {
+        self.arrived_at.get_or_init(Instant::now);
         self.log_offset.store(offset, Ordering::SeqCst);
         self.inherited_log_offset.store(offset, Ordering::SeqCst);
     }
@@ -64,6 +73,11 @@ impl Guest {
     }
 
     pub(crate) async fn call(&self, request: Request) -> Result<Answer, Refusal> {
+        while !self.ready.load(Ordering::SeqCst)
+            && self.arrived_at.get().is_some_and(|at| at.elapsed() < GREETED_WITHIN)
+        {
+            tokio::time::sleep(GREETING_POLL).await;
+        }
         let (code, message) = if self.ready.load(Ordering::SeqCst) {
             return self.calls.call(request).await;
         } else if self.outdated.load(Ordering::SeqCst) {
@@ -86,6 +100,10 @@ impl Guests {
         let mut guests = self.0.lock();
         guests.retain(|_, guest| guest.strong_count() > 0);
         guests.insert(id, Arc::downgrade(guest));
+    }
+
+    pub(crate) fn ids(&self) -> Vec<VmId> {
+        self.0.lock().iter().filter(|(_, guest)| guest.strong_count() > 0).map(|(id, _)| *id).collect()
     }
 
     pub(crate) fn get(&self, id: VmId) -> Result<Arc<Guest>, Refusal> {

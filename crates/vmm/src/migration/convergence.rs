@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 /// A copy that makes no progress for this long is given up.
-const STALLED_AFTER: Duration = Duration::from_secs(30);
+pub(super) const STALLED_AFTER: Duration = Duration::from_secs(30);
 /// The later passes get so many times as long as the first has taken, and at least [`PATIENCE_MIN`].
 const PATIENCE_FACTOR: u32 = 5;
 const PATIENCE_MIN: Duration = Duration::from_secs(30);

@@ -13,6 +13,7 @@ use rustix::io::Errno;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
+use super::convergence::STALLED_AFTER;
 use super::protocol::{FileName, ToSource, ToTarget, send, unexpected};
 use super::{MoveProgress, MoveStep, PeerStream};
 use crate::disks::IncomingVolume;
@@ -44,7 +45,8 @@ pub(super) async fn serve(
         };
         next = offset + data.len() as u64;
         done_bytes += data.len() as u64;
-        send(control, &ToTarget::Chunk(offset, data)).await?;
+        let sent = tokio::time::timeout(STALLED_AFTER, send(control, &ToTarget::Chunk(offset, data))).await;
+        sent.map_err(|_| io::Error::other("the target takes no more data"))??;
         tokio::time::sleep_until(began + Duration::from_secs_f64(done_bytes as f64 / rate as f64)).await;
     }
 }

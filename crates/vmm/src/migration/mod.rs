@@ -119,6 +119,17 @@ impl Vmm {
         self.host.migrations.peers.get_or_init(|| peers);
     }
 
+    /// No copy of the guest is under way or begins while the result lives.
+    pub async fn prevent_moves(&self, vm: base::VmId) -> impl Send + use<> {
+        self.host.volumes.monitor_turn(vm).await
+    }
+
+    /// The guests that have been handed over, and whose networks are not relays yet.
+    #[must_use]
+    pub fn departing_guests(&self) -> usize {
+        self.host.guests.ids().into_iter().filter(|vm| is_halted(&self.host.directory(*vm))).count()
+    }
+
     /// Passes a stream that the target of a move has opened to that move.
     ///
     /// # Errors

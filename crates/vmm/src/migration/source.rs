@@ -152,6 +152,8 @@ struct Source<'a> {
     lanes: BTreeMap<Lane, PeerStream>,
     control: Option<PeerStream>,
     splices: JoinSet<()>,
+    /// The guest's volumes, whose files the target may fetch.
+    volumes: Vec<u64>,
 }
 
 impl Drop for Source<'_> {
@@ -177,6 +179,7 @@ impl<'a> Source<'a> {
             lanes: BTreeMap::new(),
             control: None,
             splices: JoinSet::new(),
+            volumes: Vec::new(),
         }
     }
 
@@ -240,6 +243,7 @@ impl<'a> Source<'a> {
             let image = &drive["inserted"]["image"];
             let volume =
                 drive["inserted"]["node-name"].as_str()?.strip_prefix("volume-").and_then(|id| id.parse().ok());
+            self.volumes.extend(volume);
             Some(OfferedDisk {
                 serial: drive["device"].as_str()?.to_owned(),
                 bytes: image["virtual-size"].as_u64()?,
@@ -247,13 +251,14 @@ impl<'a> Source<'a> {
                 snapshots: volume.map(|id| self.host.volumes.snapshots(id)).unwrap_or_default(),
             })
         };
+        let disks = drives.as_array().into_iter().flatten().filter_map(describe).collect();
         let has_hosts_processor =
             machine.platform.accelerator == Accelerator::Kvm.to_string() && machine.cpu_model.is_none();
         Ok(Offer {
             machine: machine.clone(),
             boot_checksums: machine.boot.as_deref().map(crate::image::boot_checksums).transpose()?,
             cpu_features: if has_hosts_processor { Some(CpuFeatures::of_host(monitor).await?.encode()) } else { None },
-            disks: drives.as_array().into_iter().flatten().filter_map(describe).collect(),
+            disks,
         })
     }
 
@@ -277,7 +282,8 @@ impl<'a> Source<'a> {
                 boot.zip(BOOT_FILES.get(index)).map(|(boot, name)| boot.join(name)).ok_or_else(unexpected)?
             }
             FileName::Seed => self.directory.join(crate::disks::SEED_FILE),
-            FileName::Volume(id, snapshot) => self.host.volumes.file(id, snapshot),
+            FileName::Volume(id, snapshot) if self.volumes.contains(&id) => self.host.volumes.file(id, snapshot),
+            FileName::Volume(..) => return Err(unexpected()),
         };
         File::open(&path).map_err(|error| io::Error::other(format!("cannot read {}: {error}", path.display())))
     }

@@ -51,7 +51,7 @@ pub(crate) async fn receive_guest(
     let received = async {
         let mut incoming = Incoming::meet(host, spec, order).await?;
         let running = launch(host, spec, progress, Some(&mut incoming)).await?;
-        running.session.guest.continue_log_at(incoming.log_offset);
+        running.session.guest.on_arrival(incoming.log_offset);
         Ok((running, incoming.halted_at.elapsed()))
     };
     let outcome = received.await;
@@ -91,6 +91,9 @@ impl Incoming {
         let here = platform(&host.hypervisor().await?);
         if let Some(reason) = here.refusal(&offer.machine.platform, offer.machine.cpu_model.is_some()) {
             return Err(LaunchError::Incompatible(reason));
+        }
+        if !crate::backend::qemu::is_hardware(&offer.machine.hardware) {
+            return Err(LaunchError::Incompatible("does not know all parts of the guest's machine".into()));
         }
         // What is left of an earlier stay must not pass for a part of this guest.
         let directory = host.directory(spec.id);

@@ -189,6 +189,15 @@ impl Supervisor {
         is_halted
     }
 
+    /// Ends the guest with `end`. If it may belong to another host, the next daemon finds it lost, and so looks after its files.
+    pub(super) fn keep_undecided(&mut self, end: impl FnOnce(&mut Self)) {
+        end(self);
+        if self.moving.arrival.is_some() || is_halted(&self.host.directory(self.record.id())) {
+            self.record.live = true;
+            self.save();
+        }
+    }
+
     /// The hypervisor has ended.
     pub(super) fn forget_move(&mut self) {
         let is_releasing = self.moving.departure.is_none() && is_halted(&self.host.directory(self.record.id()));
