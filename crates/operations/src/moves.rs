@@ -55,14 +55,8 @@ where
             call.deadline = now.plus(base::limits::REQUEST_DEADLINE_DEFAULT);
             let elapsed_ms = now.since(began).0;
             let asked = ask_every_node(&call, &metadata).await;
-            let relays = match node.filter(|node| metadata.nodes.contains_key(node)) {
-                // A node that does not answer, or is of an earlier release, carries nothing.
-                Some(node) => call
-                    .context
-                    .hosts
-                    .call(node, call.clock.now().mono.plus(LOOK_PAUSE), CountRelays {})
-                    .await
-                    .unwrap_or(0),
+            let relays = match node.filter(|node| statuses(&asked).any(|status| status.node == *node)) {
+                Some(node) => count_relays(&call, node).await,
                 None => 0,
             };
             match look(&metadata, &asked, relays)? {
@@ -81,6 +75,12 @@ where
         }
     };
     futures::stream::try_unfold(Some((call, look, String::new())), next).boxed()
+}
+
+/// A node of an earlier release has none, and one that is slow to answer may have some.
+async fn count_relays(call: &Call<Ports>, node: NodeId) -> u64 {
+    let answer = call.context.hosts.call(node, call.clock.now().mono.plus(LOOK_PAUSE), CountRelays {}).await;
+    answer.unwrap_or_else(|error| u64::from(error.code == ErrorCode::DeadlineExceeded))
 }
 
 /// Such as `, 1200 log entries to copy`: how far the new replicas of some groups are behind. Empty if they are not.

@@ -9,6 +9,7 @@ use serde::Deserialize;
 use super::plan::{Plan, PlannedVm, plan};
 use super::{NodeRemovalStatus, change, going, left};
 use crate::common::{find_node, latest};
+use crate::silent_nodes::SilentNodes;
 
 const DOCS: &str = "Other nodes take over its leaderships. Its guests move live, two at a time, with their disks. A guest that \
                     cannot is started again on another node, unless a local volume or a kept root disk holds it here; the answer \
@@ -47,11 +48,12 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, input: Input) -> Result<NodeRemovalStatus, OpError> {
     let metadata = latest(&call).await?;
     let node = find_node(&metadata, &input.node)?;
+    let silent = SilentNodes::among(&call, metadata.nodes.keys().copied().collect()).await;
+    let Plan { vms: plan, unmovable } = plan(&metadata, node, NodeLifecycle::Draining, |it| !silent.has(it));
     if input.dry_run {
-        let Plan { vms: plan, unmovable } = plan(&metadata, node, NodeLifecycle::Draining);
         return Ok(NodeRemovalStatus { plan, unmovable, ..going(&metadata, node) });
     }
-    let status = change(&call, node, Command::DrainNode { node, drain: true }).await?;
+    let status = NodeRemovalStatus { plan, ..change(&call, node, Command::DrainNode { node, drain: true }).await? };
     if !input.move_volumes {
         return Ok(status);
     }

@@ -83,13 +83,14 @@ pub(crate) fn going(metadata: &Metadata, node: NodeId) -> NodeRemovalStatus {
     let volumes =
         metadata.volumes_on(node).filter(|volume| !volume.is_leftover()).map(|volume| volume.name.clone()).collect();
     let handing_over = metadata.nodes.get(&node).map(|it| it.lifecycle).filter(|it| it.hands_over());
-    let plan::Plan { vms: plan, unmovable } = handing_over.map(|it| plan::plan(metadata, node, it)).unwrap_or_default();
+    let plan::Plan { vms: plan, unmovable } =
+        handing_over.map(|it| plan::plan(metadata, node, it, |_| true)).unwrap_or_default();
     NodeRemovalStatus { id: node.0, name, lifecycle: lifecycle.into(), replicas, vms, unmovable, plan, volumes }
 }
 
 /// The VMs whose guests a drain of the node moves live.
-pub(crate) fn moving_live(metadata: &Metadata, node: NodeId) -> BTreeSet<VmId> {
-    let fates = metadata.drain_plan(node, &mut metadata.vm_hosts(None, |_| true));
+pub(crate) fn moving_live(metadata: &Metadata, node: NodeId, answers: impl Fn(NodeId) -> bool) -> BTreeSet<VmId> {
+    let fates = metadata.drain_plan(node, &mut metadata.vm_hosts(None, answers));
     fates.into_iter().filter(|(_, fate)| fate.is_live()).map(|(vm, _)| vm.id).collect()
 }
 
@@ -105,7 +106,7 @@ pub(crate) fn kept_by(metadata: &Metadata, node: NodeId) -> Option<String> {
     if !goes_already(metadata, node) {
         return None;
     }
-    let live = if is_removing(metadata, node) { BTreeSet::new() } else { moving_live(metadata, node) };
+    let live = if is_removing(metadata, node) { BTreeSet::new() } else { moving_live(metadata, node, |_| true) };
     let mut staying = metadata.vms.values().filter(|vm| vm.is_on(node) && !live.contains(&vm.id));
     if let Some((vm, tie)) = staying.find_map(|vm| Some((vm, vm.tie()?))) {
         return Some(format!("VM {} cannot move, because {tie}: update or delete it", vm.name));

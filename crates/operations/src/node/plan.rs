@@ -45,8 +45,13 @@ impl PlannedVm {
 }
 
 /// The plan for a node that has this lifecycle, or is about to get it.
-pub(super) fn plan(metadata: &Metadata, node: NodeId, lifecycle: NodeLifecycle) -> Plan {
-    let mut hosts = metadata.vm_hosts(None, |_| true);
+pub(super) fn plan(
+    metadata: &Metadata,
+    node: NodeId,
+    lifecycle: NodeLifecycle,
+    answers: impl Fn(NodeId) -> bool,
+) -> Plan {
+    let mut hosts = metadata.vm_hosts(None, answers);
     hosts
         .iter_mut()
         .filter(|host| host.node == node)

@@ -1,6 +1,7 @@
 //! `node.wait`: follows a node that drains or leaves.
 
 use base::NodeId;
+use compute::migration::{DRAIN_ATTEMPTS_MAX, Migration, Stage};
 use compute::{VmDesired, VmPhase, VmRecord};
 use metadata::{Metadata, NodeLifecycle};
 use ports::Ports;
@@ -78,7 +79,7 @@ fn draining(metadata: &Metadata, asked: &[NodeAnswer], node: NodeId, name: &str)
     let followed = elsewhere.filter(|view| view.role == "follower").map(|view| view.group);
     let led: std::collections::BTreeSet<_> =
         followed.filter(|group| leaders.get(group).is_some_and(|(leader, _)| *leader == node)).collect();
-    let live = moving_live(metadata, node);
+    let live = moving_live(metadata, node, |it| statuses(asked).any(|status| status.node == it));
     let moves = |vm: &&VmRecord| {
         let runs = vm.desired == VmDesired::Running && !matches!(vm.phase, VmPhase::Stopped | VmPhase::Failed);
         let is_switching = vm.is_moving() && vm.migration().is_some_and(|it| it.from == node);
@@ -103,8 +104,14 @@ fn volumes(metadata: &Metadata, node: NodeId, name: &str) -> State {
         let failure = volume.failure.as_ref().filter(|failure| Some(failure.task) > volume.succeeded)?;
         Some(format!("; volume {} stays: {}", volume.name, failure.reason))
     });
+    let given_up = metadata.vms.values().filter(|vm| vm.is_on(node)).filter_map(|vm| match vm.migration()? {
+        Migration { stage: Stage::Aborted { reason }, failed_on, .. } if failed_on.len() >= DRAIN_ATTEMPTS_MAX => {
+            Some(format!("; VM {} stays: {reason} (`--move-volumes` moves it with a restart)", vm.name))
+        }
+        _ => None,
+    });
     match replicas.count() + local.count() {
-        0 => State::Done(format!("{name} is drained{}", String::from_iter(failures))),
+        0 => State::Done(format!("{name} is drained{}", String::from_iter(failures.chain(given_up)))),
         left => State::Moving(format!("{name} still hands over {}", count(left, "volume"))),
     }
 }
