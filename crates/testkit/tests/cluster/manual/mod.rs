@@ -144,6 +144,11 @@ fn vm_failover() -> anyhow::Result<()> {
 }
 
 #[test]
+fn vm_moves() -> anyhow::Result<()> {
+    try_page("vm_moves", "docs/guides/vm-moves.md")
+}
+
+#[test]
 fn erlang_clusters() -> anyhow::Result<()> {
     try_page("erlang_clusters", "docs/guides/erlang-clusters.md")
 }
