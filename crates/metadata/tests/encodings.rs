@@ -138,6 +138,8 @@ fn services() {
         worked: None,
         written_volumes: None,
         takes_egress_changes: None,
+        mobility: None,
+        migration: None,
     };
     fixtures.value(ClusterVersion::V3, "service", &service);
     let updated = Service {
@@ -170,6 +172,10 @@ fn service_commands() -> Vec<Command> {
         Command::SuspendVm {
             guest: compute::StartId { vm, epoch: VmEpoch(6), incarnation: VmIncarnation(7) },
             image: "saved".into(),
+        },
+        Command::MoveVm {
+            guest: compute::StartId { vm, epoch: VmEpoch(6), incarnation: VmIncarnation(7) },
+            change: metadata::MoveChange::Begin { to: NodeId(3) },
         },
         Command::ConfigureGroup { group: "pool".into(), changes: vec![("share.isolation.level".into(), None)] },
         Command::ChangeApp { name: "web".into(), change: metadata::AppChange::Scale(3) },
@@ -443,6 +449,7 @@ fn commands_as_they_stand_in_the_log() {
         VmReportEvent::Finished { code: 3, reason: "why".into() },
         VmReportEvent::Health { healthy: false, detail: "why".into() },
         VmReportEvent::Fenced,
+        VmReportEvent::Migration(8, compute::migration::MigrationReport::Received),
     ];
     for event in &reports {
         let name = format!("Report{}", fixtures::variant_name(event));

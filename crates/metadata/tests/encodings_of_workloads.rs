@@ -1,16 +1,18 @@
-//! The encodings of apps, jobs, certificates and templates.
+//! The encodings of apps, jobs, certificates, templates and live moves.
 
 use base::{ClusterVersion, NodeId, StartId, VmEpoch, VmId, VmIncarnation, Wall};
 use compute::app::rollout::Step;
 use compute::app::{AppSpec, RolloutFailure, Tls};
 use compute::job::{Each, JobSpec, Missed, Overlap, Schedule, Tick};
+use compute::migration::{Migration, MigrationReport, Mobility, Stage};
+use compute::service::Service;
 use compute::{Conventions, Extent, ImageRef};
 use metadata::{
-    AppChange, BackupChange, Command, ImageChange, ImageRecord, JobChange, OnceKey, RestorePart, RunRequest,
-    RunSelection,
+    AppChange, BackupChange, Command, ImageChange, ImageRecord, JobChange, MoveChange, OnceKey, RestorePart,
+    RunRequest, RunSelection,
 };
 
-use crate::fixtures::Fixtures;
+use crate::fixtures::{Fixtures, variant_name};
 use crate::story::version_4::{acme_changes, template, vm_spec};
 
 const CRATE: &str = env!("CARGO_MANIFEST_DIR");
@@ -138,6 +140,45 @@ fn templates() {
     let mut closed = template();
     closed.config.template.as_mut().expect("it is a template").had_egress_rules = Some(true);
     fixtures.value(closed.since(), "had-egress-rules", &closed);
+    let mut with_model = template();
+    with_model.config.template.as_mut().expect("it is a template").cpu_model = Some("Haswell".into());
+    fixtures.value(with_model.since(), "with-cpu-model", &with_model);
+    let mut padded = template();
+    padded.config.template.as_mut().expect("it is a template").memory_padding = Some(8_192);
+    fixtures.value(padded.since(), "with-memory-padding", &padded);
+    fixtures.finish();
+}
+
+#[test]
+fn migrations() {
+    let mut fixtures = Fixtures::of(CRATE, "migrations");
+    let reason = || "why".to_owned();
+    let changes = [MoveChange::Begin { to: NodeId(2) }, MoveChange::Abort { id: 8, reason: reason() }];
+    fixtures.each(|change| Command::MoveVm { guest: GUEST, change: change.clone() }.since(), &changes);
+    let pause_ms = Some(43);
+    let reports = [
+        MigrationReport::Received,
+        MigrationReport::Arrived { pause_ms },
+        MigrationReport::Failed { reason: reason() },
+    ];
+    fixtures.each(|_| ClusterVersion::V5, &reports);
+    let stages = [Stage::Copying, Stage::Committed, Stage::Arrived { pause_ms }, Stage::Aborted { reason: reason() }];
+    for stage in &stages {
+        let migration = Migration {
+            id: 8,
+            guest: GUEST,
+            from: NodeId(1),
+            to: NodeId(2),
+            stage: stage.clone(),
+            began: Wall(3),
+            changed: Wall(4),
+            failed_on: vec![NodeId(9)],
+        };
+        let mobility = Some(Mobility { cpu_model: Some("Haswell".into()), qemu: None });
+        let service = Service { mobility, migration: Some(Box::new(migration)), ..Service::default() };
+        fixtures.value(ClusterVersion::V5, &format!("Service{}", variant_name(stage)), &service);
+    }
+    fixtures.all_covered(&stages);
     fixtures.finish();
 }
 

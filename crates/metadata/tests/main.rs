@@ -15,6 +15,7 @@ mod growth;
 mod guests;
 mod images;
 mod kv;
+mod migrations;
 mod once;
 mod recovered;
 mod rollouts;

@@ -41,6 +41,7 @@ fn member() -> Member {
             hypervisors: vec!["qemu 7.2.22".into()],
             accelerator: "kvm".into(),
             version: "0.1.0".into(),
+            processor: None,
         },
         labels: BTreeMap::from([("zone".into(), "a".into())]),
         store: 77,
@@ -179,6 +180,15 @@ fn frames_of_peers() {
     }
     fixtures.all_covered(&kinds());
     fixtures.all_covered(&entry_kinds());
+    fixtures.finish();
+}
+
+#[test]
+fn a_member_that_names_its_processor() {
+    let mut fixtures = Fixtures::of(CRATE, "member");
+    let mut member = member();
+    member.capabilities.processor = Some("EPYC".into());
+    fixtures.value(ClusterVersion::V5, "with-processor", &member);
     fixtures.finish();
 }
 

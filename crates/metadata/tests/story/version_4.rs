@@ -52,7 +52,31 @@ pub fn with_version_5(state: &Metadata) -> Metadata {
         story.apply(Command::ChangeVolume { name: "data".into(), change });
         story.apply(Command::FinishVolumeTask { name: "data".into(), task: story.state.applied, failure: None });
     }
+    move_a_vm(&mut story, node, NodeId(99));
     story.state
+}
+
+/// The first move is aborted, and the second succeeds.
+fn move_a_vm(story: &mut Story<'_>, source: NodeId, target: NodeId) {
+    use compute::migration::MigrationReport::{Arrived, Failed, Received};
+    let capabilities = &mut story.state.nodes[&target].member.capabilities;
+    capabilities.memory_mib = 4_096;
+    capabilities.hypervisors = vec!["qemu 7.2.22".into()];
+    story.apply(Command::CreateVm { name: "db".into(), spec: vm_spec() });
+    let vm = story.state.vm_names["db"];
+    story.apply(Command::AssignVm { vm, node: source, epoch: VmEpoch(1), placement: String::new() });
+    let guest = story.state.vms[&vm].start_id();
+    let report = |node, event| Command::ReportVm {
+        node,
+        report: VmReport { vm, epoch: guest.epoch, incarnation: guest.incarnation, event },
+    };
+    story.apply(report(source, VmReportEvent::Ready));
+    for reports in [vec![Failed { reason: "the disk is full".into() }], vec![Received, Arrived { pause_ms: Some(43) }]]
+    {
+        story.apply(Command::MoveVm { guest, change: metadata::MoveChange::Begin { to: target } });
+        let id = story.state.applied;
+        reports.into_iter().for_each(|it| story.apply(report(target, VmReportEvent::Migration(id, it))));
+    }
 }
 
 pub fn vm_spec() -> VmSpec {
