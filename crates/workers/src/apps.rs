@@ -95,6 +95,10 @@ impl LocalReplica<'_> {
             pending().await
         };
         race(self.context.until(|metadata| !is_in_service(metadata, start)), checking).await;
+        // An earlier host of a guest may still relay connections, which nobody counts here. The drain timeout ends those.
+        if self.context.metadata().vm_of_guest(start).is_ok_and(|vm| vm.migration().is_some()) {
+            return;
+        }
         // No connection begins while the report is under way.
         let _all_places = if planted(Plant::ReplicaNotDrained) { None } else { self.drain().await };
         self.report(AppChange::Drained(start)).await;
