@@ -258,6 +258,8 @@ soak-sim: simulator
 		$(call simulate,10,--seconds 20 --rot --faults transfer); \
 		$(call simulate,10,--seconds 60 --compaction --transactions --engines 3); \
 		$(call simulate,10,--seconds 90 --clients 1 --failover); \
+		$(call simulate,20,--seconds 60 --clients 1 --moves); \
+		$(call simulate,20,--seconds 60 --clients 0 --moves --faults drift); \
 		$(call simulate,20,--seconds 30 --background --batch); \
 		$(call simulate,20,--seconds 60 --clients 0 --background --sleep); \
 		$(call simulate,20,--seconds 30 --clients 1 --background --volumes); \

@@ -232,6 +232,8 @@ pub struct SimConfig {
     pub reassignments: bool,
     /// There are VMs with leases, and outages that outlast them.
     pub failover: bool,
+    /// A user moves VMs live, and something fails at each step of a move. Not with `failover` or `background`.
+    pub moves: bool,
     /// With `background`: its only users deploy an app and connect to it.
     pub apps: bool,
     /// With `background`: its only users visit an app that sleeps and scales, and write to its topic.
@@ -282,6 +284,7 @@ impl SimConfig {
             transactions: false,
             reassignments: false,
             failover: false,
+            moves: false,
             apps: false,
             sleep: false,
             volumes: false,

@@ -18,6 +18,8 @@ use crate::world::World;
 const LOOK: Nanos = ms(300);
 /// All have heard of a node for this long before a careful operator has it take another one's place.
 const PROVEN: Nanos = ms(1_000);
+/// A flipped bit that no node has read so long after the last fault stops none.
+const ROT_FOUND: Nanos = ms(5_000);
 /// At a look at a node that goes without a successor, an operator thinks of one in so many of a million cases.
 const AFTERTHOUGHT: u64 = 100_000;
 
@@ -184,7 +186,8 @@ impl World {
     /// The command by which a node goes. `None`: not yet, because its successor is no member that answers (where that is gone,
     /// too, or another one takes the place already, nobody waits for it), or because it leaves, and another one burns.
     fn removal(&self, node: NodeId, dead: bool, with: Option<Successor>) -> Option<Command> {
-        if !dead && self.loses_another() {
+        let may_still_burn = self.finale.began.is_none_or(|began| self.queue.now < began + ROT_FOUND);
+        if !dead && may_still_burn && self.loses_another() {
             return None;
         }
         let state = self.checks.commands.last()?;

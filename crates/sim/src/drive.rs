@@ -281,6 +281,7 @@ impl World {
         self.check_version(entry.index, before.as_ref());
         self.judge_replacements(entry.index, before.as_ref());
         self.count_reassignments(entry.index, before.as_ref());
+        self.moves_see_command(entry.index, before.as_ref());
         self.failover_sees_command(entry.index);
         self.took_note(entry.index, before.as_ref());
         self.background_sees_command(entry.index, before.as_ref());
@@ -420,6 +421,7 @@ impl World {
 
     fn vm_action(&mut self, node: NodeIx, action: &compute::VmAction) {
         let boot = self.nodes[node].boot;
+        self.moves_before_action(node, action);
         match self.nodes[node].host.act(action) {
             Ok(reports) => {
                 self.failover_sees_action(node, action);
@@ -427,6 +429,7 @@ impl World {
                     let verdict = self.starts_rightly(node, start);
                     self.check("a VM runs on one node", verdict);
                 }
+                self.moves_after_action(node, action);
                 for (delay, report) in reports {
                     self.queue.after(delay, Ev::Vm { node, boot, report });
                 }

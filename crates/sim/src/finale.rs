@@ -25,6 +25,8 @@ const FORM_AND_ACCEPT: Nanos = ms(25_000);
 const STRANDED: Nanos = ms(5_000);
 /// How much longer it may take if a node still has to leave: VMs are stopped, replicas made elsewhere.
 const DEPART: Nanos = ms(15_000);
+/// Clients go on while a node leaves, so their newest topics may be probed only when it is gone.
+const LAST_PROBES: Nanos = ms(500);
 /// From the last answer until all nodes are equal.
 const CONVERGE: Nanos = ms(10_000);
 /// How much longer a service may take: its lease expires, or it waits out the longest pause before a restart.
@@ -58,6 +60,8 @@ pub struct Finale {
     logs: Option<BTreeMap<GroupId, u64>>,
     grown: u32,
     formed_before: bool,
+    /// Until when the time for a departure is allowed.
+    departs_until: Nanos,
     accepted_nodes: BTreeSet<NodeIx>,
     accepted_groups: BTreeSet<GroupId>,
     probing_nodes: BTreeSet<NodeIx>,
@@ -108,7 +112,10 @@ impl World {
             return;
         }
         let limit = if self.finale.formed_before { ACCEPT } else { FORM_AND_ACCEPT };
-        let orders = self.nodes.iter().any(|it| it.order.is_some());
+        if self.nodes.iter().any(|it| it.order.is_some()) {
+            self.finale.departs_until = self.queue.now + LAST_PROBES;
+        }
+        let orders = self.queue.now < self.finale.departs_until;
         if self.queue.now > began + limit + if orders { DEPART } else { 0 } {
             let orders: Vec<_> =
                 self.nodes.iter().filter_map(|it| Some((it.ix, it.order?, self.left_on(it.id())))).collect();
@@ -270,7 +277,11 @@ impl World {
                 if self.queue.now
                     > since
                         + CONVERGE
-                        + if self.cfg.failover || self.cfg.apps || self.cfg.batch { SERVICES } else { 0 }
+                        + if self.cfg.failover || self.cfg.moves || self.cfg.apps || self.cfg.batch {
+                            SERVICES
+                        } else {
+                            0
+                        }
                         + self.finale.equal_since.map_or(0, |_| WATCH) =>
             {
                 let what = format!("{what}: {}", self.describe());
@@ -354,7 +365,9 @@ impl World {
             if let Some(what) = self.version_unsettled(state) {
                 return Some(what);
             }
-            if let Some(what) = state.vms.values().find_map(|vm| self.vm_unsettled(vm)) {
+            if let Some(what) =
+                state.vms.values().find_map(|vm| self.vm_unsettled(vm)).or_else(|| self.unsettled_move(state))
+            {
                 return Some(what);
             }
         }

@@ -25,7 +25,7 @@
 //! | clock | any wall clock, jumps; one wall clock of three or more that is days off; monotonic clocks with any origin, seen to jump forward after a pause, up to 2% fast or slow | a monotonic clock that goes backwards |
 //! | membership | joins, leaves, drains, removals and replacements (by a machine that joins for that, or by another member; by another one yet if that goes, too) at any time, also under load and faults; a machine is lost for good while every group can spare it, and an operator says so; machines that went join as other nodes; who must not join is refused: lost machines that come back wiped, with their old key, and joiners with a token that is spent, has expired or was revoked | two machines lost for good before the first one's replicas are made anew |
 //! | versions | nodes of two versions side by side; one after another is restarted as the newer one, and now and then goes back before or after the new version is active (then it stops, and is upgraded again) | a node that reads what its version does not know and goes on |
-//! | VMs | machines that die, power themselves off, do not start, outlive the process that watched them, or fit nowhere | a machine of a removed node that runs on: an operator's word says that it does not |
+//! | VMs | machines that die, power themselves off, do not start, outlive the process that watched them, or fit nowhere; live moves that fail at any step | a machine of a removed node that runs on: an operator's word says that it does not |
 //!
 //! [`scale`] is a second, lighter world for hundreds of nodes, in which work takes time.
 //!
@@ -58,6 +58,7 @@ mod keyed;
 mod locks;
 mod lost_files;
 mod mistake;
+mod moves;
 mod nemesis;
 mod net;
 mod node;

@@ -149,6 +149,9 @@ struct WorldArgs {
     /// There are VMs with leases, and outages that outlast them.
     #[arg(long)]
     failover: bool,
+    /// A user moves VMs live, and something fails at each step of a move.
+    #[arg(long, conflicts_with_all = ["failover", "background"])]
+    moves: bool,
     /// With --background: its only users deploy an app and connect to it.
     #[arg(long, requires = "background")]
     apps: bool,
@@ -205,6 +208,7 @@ impl WorldArgs {
             transactions,
             reassignments,
             failover,
+            moves,
             apps,
             sleep,
             volumes,
@@ -233,6 +237,7 @@ impl WorldArgs {
             transactions,
             reassignments,
             failover,
+            moves,
             apps,
             sleep,
             volumes,

@@ -161,6 +161,16 @@ const OF_FAILOVER: &[Plant] = &[
     Plant::GuestsJudgedByOldTables,
 ];
 
+/// Mistakes that only runs with live moves can show.
+const OF_MOVES: &[Plant] = &[
+    Plant::AbortedMoveCommitted,
+    Plant::MoveResumedUndecided,
+    Plant::MoveFilesRemovedUndecided,
+    Plant::MovedGuestWithoutLease,
+    Plant::MoveOutlastsItsHosts,
+    Plant::MoveLeavesVolumes,
+];
+
 /// Mistakes that only runs with a sleeping app can show.
 const OF_SLEEP: &[Plant] =
     &[Plant::WakeLost, Plant::SilentNodeCountsAsIdle, Plant::SleeperHasNoOffset, Plant::ImagesOfRevisionsNotNeeded];
@@ -301,10 +311,12 @@ impl SimConfig {
                 ..SimConfig::new(seed)
             };
         }
-        if matches!(mistake, Mistake::Code(plant) if OF_FAILOVER.contains(&plant)) {
+        let [failover, moves] =
+            [OF_FAILOVER, OF_MOVES].map(|all| matches!(mistake, Mistake::Code(plant) if all.contains(&plant)));
+        if failover || moves {
             // Such runs bring their own outages.
             let (faults, plant) = (FaultSet([Fault::Drift].into()), Some(mistake));
-            return SimConfig { seconds: 24, faults, clients: Some(0), failover: true, plant, ..SimConfig::new(seed) };
+            return SimConfig { seconds: 24, faults, clients: Some(0), failover, moves, plant, ..SimConfig::new(seed) };
         }
         if matches!(mistake, Mistake::Code(plant) if OF_BATCH.contains(&plant)) {
             return SimConfig {

@@ -413,6 +413,7 @@ fn member(ix: NodeIx, generation: u8) -> Member {
             hypervisors: vec!["qemu 7.2.22".into()],
             accelerator: "tcg".into(),
             version: "simulated".into(),
+            processor: None,
         },
         labels: BTreeMap::new(),
         store: 1 + u64::from(generation),

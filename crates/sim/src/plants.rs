@@ -6,11 +6,11 @@ use std::fmt;
 
 use base::simulation::Plant;
 
-use crate::check::Violation;
 use crate::check::background::{
     alerts, apps, backups, balance, cluster_keys, holders, images, jobs, links, own_topics, queue, sleep, tiers,
     volumes, webhooks,
 };
+use crate::check::{Violation, moves};
 use crate::config::SimConfig;
 use crate::mistake::Mistake;
 use crate::run::{replay_command, run, sweep};
@@ -84,7 +84,7 @@ pub fn seeds_allowed(mistake: Mistake) -> u64 {
     }
 }
 
-/// The invariant that a mistake in background work must break. This shows that each of those checkers can fail.
+/// The invariant that a mistake in background work or in a move must break. This shows that each of those checkers can fail.
 fn own_checker(mistake: Mistake) -> Option<&'static str> {
     let Mistake::Code(plant) = mistake else { return None };
     Some(match plant {
@@ -132,6 +132,10 @@ fn own_checker(mistake: Mistake) -> Option<&'static str> {
         Plant::ConsoleSequenceSkipped => own_topics::CONSOLE,
         Plant::OffsetsWithoutTombstones => own_topics::OFFSETS,
         Plant::OnlyNewestKeyShared => cluster_keys::SHARED,
+        Plant::AbortedMoveCommitted | Plant::MoveResumedUndecided => moves::DECIDED,
+        Plant::MoveFilesRemovedUndecided => moves::KEPT,
+        Plant::MoveOutlastsItsHosts => moves::ENDS,
+        Plant::MoveLeavesVolumes => moves::NEWEST,
         other => return crate::scale::invariant_against(other),
     })
 }

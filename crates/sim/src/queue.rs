@@ -88,6 +88,8 @@ pub enum Ev {
     Reassign,
     /// The next step of the VMs that fail over.
     Failover,
+    /// Something of live migration.
+    Moves(crate::moves::MoveEvent),
     /// A write of a guest that has just been replaced arrives.
     LateGuest(base::StartId),
     /// The workers of all nodes and their clients go on.

@@ -142,6 +142,7 @@ pub fn replay_command(cfg: &SimConfig) -> String {
         transactions,
         reassignments,
         failover,
+        moves,
         apps,
         sleep,
         volumes,
@@ -200,6 +201,9 @@ pub fn replay_command(cfg: &SimConfig) -> String {
     }
     if *failover {
         command += " --failover";
+    }
+    if *moves {
+        command += " --moves";
     }
     if *background {
         command += " --background";

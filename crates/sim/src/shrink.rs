@@ -116,6 +116,9 @@ impl Search {
         if self.best.failover {
             self.fails(SimConfig { failover: false, ..self.best.clone() });
         }
+        if self.best.moves {
+            self.fails(SimConfig { moves: false, ..self.best.clone() });
+        }
         if self.best.background {
             self.fails(SimConfig { background: false, ..self.best.clone() });
         }

@@ -2,11 +2,15 @@
 //! delays, and lets machines die now and then. Machines outlive the process that started them; the next one is told which
 //! run and which are gone, as `vmm` does.
 
-use std::collections::BTreeMap;
+mod migration;
 
-use base::{Mono, SplitMix64, VmEpoch, VmId, VmIncarnation};
+use std::collections::{BTreeMap, BTreeSet};
+
+use base::{Mono, SplitMix64, StartId, VmEpoch, VmId, VmIncarnation};
 use compute::{GUEST_SHUTDOWN, VmAction, VmLease, VmReport, VmReportEvent};
 
+use self::migration::{COPY_GONE, Guest};
+pub use self::migration::{Progress, Transfer, report_of};
 use crate::time::{Nanos, ms};
 
 /// One node's machines. They lose power with the node.
@@ -18,6 +22,12 @@ pub struct VmHost {
     newest: BTreeMap<VmId, (VmEpoch, VmIncarnation)>,
     /// When the shims pause their guests, on this machine's clock.
     deadlines: BTreeMap<VmId, Mono>,
+    guests: BTreeMap<VmId, Guest>,
+    /// The moves that have halted guests. These marks outlive the process.
+    halted: BTreeMap<VmId, u64>,
+    pub transfers: BTreeMap<VmId, Transfer>,
+    /// The VMs that the present process has started or received, or was told of.
+    watched: BTreeSet<VmId>,
     random: SplitMix64,
     /// Chance per million that a machine ends some time after its start, because it dies or powers itself off.
     pub exits: u64,
@@ -36,6 +46,10 @@ impl VmHost {
             lost: BTreeMap::new(),
             newest: BTreeMap::new(),
             deadlines: BTreeMap::new(),
+            guests: BTreeMap::new(),
+            halted: BTreeMap::new(),
+            transfers: BTreeMap::new(),
+            watched: BTreeSet::new(),
             random: SplitMix64::new(seed),
             exits: 0,
             failures: 0,
@@ -52,14 +66,11 @@ impl VmHost {
         match action {
             VmAction::Start(start) => {
                 let mut reports = self.start(start.vm, start.epoch, start.incarnation)?;
-                let ends_by_itself =
-                    start.spec.options.as_ref().is_some_and(|it| it.policy.attempt.is_some() && !it.program.attached);
-                if let Some((ready, last)) =
-                    reports.last().filter(|(_, last)| ends_by_itself && last.event == VmReportEvent::Ready)
-                {
-                    let event =
-                        VmReportEvent::Finished { code: self.random.chance(300_000).into(), reason: String::new() };
-                    reports.push((ready + ms(self.random.between(1, 2_500)), VmReport { event, ..last.clone() }));
+                self.guests.insert(start.vm, Guest::of(start));
+                self.watched.insert(start.vm);
+                if let Some((ready, _)) = reports.last().filter(|(_, last)| last.event == VmReportEvent::Ready) {
+                    let guest = StartId { vm: start.vm, epoch: start.epoch, incarnation: start.incarnation };
+                    reports.extend(self.end_of_program(guest, *ready));
                 }
                 self.deadlines.remove(&start.vm);
                 self.renew(start.vm, start.epoch, start.lease);
@@ -82,10 +93,12 @@ impl VmHost {
                 self.fence(*vm, *epoch)?;
                 let incarnation = self.newest.get(vm).map_or(VmIncarnation(0), |(_, incarnation)| *incarnation);
                 self.running.remove(vm);
+                self.transfers.remove(vm);
                 // Often at once: the report is then there before anything else can happen.
                 let delay = if self.random.chance(300_000) { 0 } else { ms(self.random.between(5, 50)) };
                 Ok(vec![(delay, report(*vm, *epoch, incarnation, VmReportEvent::Removed))])
             }
+            VmAction::Migrate(action) => self.migrate(action),
         }
     }
 
@@ -98,10 +111,12 @@ impl VmHost {
         }
     }
 
-    /// Whether the machine runs here and is not paused.
+    /// Whether the machine runs here and is neither paused nor halted.
     #[must_use]
     pub fn executes(&self, vm: VmId, now: Mono) -> bool {
-        self.running.contains_key(&vm) && self.deadlines.get(&vm).is_none_or(|deadline| now < *deadline)
+        self.running.contains_key(&vm)
+            && !self.halted.contains_key(&vm)
+            && self.deadlines.get(&vm).is_none_or(|deadline| now < *deadline)
     }
 
     fn start(
@@ -124,6 +139,7 @@ impl VmHost {
         }
         self.running.insert(vm, (epoch, incarnation));
         self.lost.remove(&vm);
+        self.halted.remove(&vm);
         let started = ms(self.random.between(5, 60));
         let ready = started + ms(self.random.between(100, 1_500));
         let mut out = vec![(started, report(vm, epoch, incarnation, VmReportEvent::Started))];
@@ -155,13 +171,14 @@ impl VmHost {
     pub fn speak(&mut self, report: &VmReport) -> bool {
         let current = self.running.get(&report.vm) == Some(&(report.epoch, report.incarnation));
         match report.event {
-            VmReportEvent::Started | VmReportEvent::Ready => current,
+            _ if self.is_halted_before(report) => false,
+            VmReportEvent::Started | VmReportEvent::Ready | VmReportEvent::Migration(..) => current,
             VmReportEvent::Exited { .. } | VmReportEvent::Finished { .. } => {
                 if current {
                     self.running.remove(&report.vm);
                     self.died += 1;
                 }
-                current
+                current || matches!(&report.event, VmReportEvent::Exited { reason } if reason == COPY_GONE)
             }
             VmReportEvent::Stopped => {
                 if current {
@@ -178,6 +195,16 @@ impl VmHost {
         }
     }
 
+    /// Whether the guest would have to execute to end in this way, and is halted.
+    fn is_halted_before(&self, end: &VmReport) -> bool {
+        let is_own_doing = match &end.event {
+            VmReportEvent::Finished { .. } => true,
+            VmReportEvent::Exited { reason } => reason == GUEST_SHUTDOWN,
+            _ => false,
+        };
+        is_own_doing && self.halted.contains_key(&end.vm)
+    }
+
     /// The machines that run here.
     #[must_use]
     pub fn running(&self) -> &BTreeMap<VmId, (VmEpoch, VmIncarnation)> {
@@ -189,7 +216,7 @@ impl VmHost {
         let start = (due.epoch, due.incarnation);
         let ends =
             matches!(due.event, VmReportEvent::Exited { .. } | VmReportEvent::Stopped | VmReportEvent::Finished { .. });
-        if !ends || self.running.get(&due.vm) != Some(&start) {
+        if !ends || self.is_halted_before(due) || self.running.get(&due.vm) != Some(&start) {
             return None;
         }
         self.running.remove(&due.vm);
@@ -223,6 +250,7 @@ impl VmHost {
                 at_once.push(report(vm, epoch, incarnation, exited));
             }
         }
+        self.watched.extend(at_once.iter().map(|report| report.vm));
         (at_once, later)
     }
 }

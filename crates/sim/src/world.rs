@@ -19,6 +19,7 @@ use crate::intruders::Intruders;
 use crate::keyed::{KeyedClient, KeyedClients};
 use crate::locks::LockClients;
 use crate::mistake::Seam;
+use crate::moves::{MoveEvent, Moves};
 use crate::nemesis::Nemesis;
 use crate::net::{NOTICE, Network};
 use crate::node::{SimNode, Stage};
@@ -65,6 +66,7 @@ pub struct World {
     pub applications: Applications,
     pub background: Background,
     pub failover: Failover,
+    pub moves: Moves,
     /// Topics made under contended names.
     pub shared_topics_made: u64,
     /// What was put last under a contended key, perhaps.
@@ -119,6 +121,7 @@ impl World {
             applications: Applications::new(seed),
             background: Background::new(&cfg),
             failover: Failover::default(),
+            moves: Moves::default(),
             shared_topics_made: 0,
             shared_value: None,
             forming: Forming::new(seed),
@@ -178,6 +181,9 @@ impl World {
         }
         if self.cfg.failover {
             self.queue.after(ms(1_200), Ev::Failover);
+        }
+        if self.cfg.moves {
+            self.queue.after(ms(1_200), Ev::Moves(MoveEvent::Step));
         }
         if self.cfg.locks {
             self.queue.after(ms(600), Ev::Locks);
@@ -264,6 +270,7 @@ impl World {
             Ev::Locks => self.locks_step(),
             Ev::LateGuest(start) => self.write_late(start),
             Ev::Failover => self.failover_step(),
+            Ev::Moves(event) => self.moves_step(event),
             Ev::Reassign => self.reassign_step(),
             Ev::Applications(step) => self.applications_step(step),
             Ev::Background => self.background_step(),
@@ -426,6 +433,7 @@ impl World {
     fn stop_process(&mut self, node: NodeIx, ending: Ending) {
         let it = &mut self.nodes[node];
         it.stop();
+        it.host.lose_process();
         it.images.lose_process(matches!(ending, Ending::PowerLoss), &mut self.random);
         match ending {
             Ending::Kill { holds_writes_back } => it.disk.lose_process(holds_writes_back),

@@ -178,6 +178,7 @@ fn background_work_survives_every_fault_and_every_command_is_used() {
         20,
     ));
     stats.add(&check(&SimConfig { seconds: 40, failover: true, clients: Some(1), ..SimConfig::new(54_000) }, 10));
+    stats.add(&check(&SimConfig { seconds: 40, moves: true, clients: Some(1), ..SimConfig::new(68_300) }, 10));
     println!("{stats}");
     assert_checkers_were_used(&stats);
     for command in COMMANDS {

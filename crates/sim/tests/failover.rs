@@ -2,7 +2,7 @@
 
 use sim::{Fault, FaultSet, SimConfig, commit, replay_command, sweep};
 
-fn check(cfg: &SimConfig, seeds: u64, reached: &[(&str, u64)]) {
+pub fn check(cfg: &SimConfig, seeds: u64, reached: &[(&str, u64)]) {
     let jobs = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let sweep = sweep(cfg, seeds, jobs, false);
     if let Some((seed, violation)) = sweep.failed.first_key_value() {

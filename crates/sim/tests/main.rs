@@ -11,6 +11,7 @@ mod founder;
 mod joiner;
 mod large;
 mod locks;
+mod moves;
 mod reassignments;
 mod recover;
 mod rest;

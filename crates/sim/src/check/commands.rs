@@ -6,12 +6,13 @@
 //! - whoever becomes a member has a token that is good for it, and takes a use of it; whoever has a member's key and not its
 //!   data is refused;
 //! - what was acknowledged at an index is the command that stands there;
-//! - epoch and incarnation of a VM never go back, ids of VMs are never used again, an epoch is given to one node, and a
-//!   report under another epoch, incarnation or node than the current ones changes nothing.
+//! - epoch and incarnation of a VM never go back, ids of VMs are never used again, an epoch passes to another node
+//!   only by a move, and a report under another epoch, incarnation, node or move than the current ones changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::{GroupId, NodeId, SessionId, VmEpoch, VmId};
+use compute::migration::Stage;
 use compute::{Assignment, VmReportEvent};
 use metadata::{Command, CommandEnvelope, CommandResult, Metadata, TokenRecord, token_hash};
 use wire::{Entry, EntryKind};
@@ -72,7 +73,7 @@ impl Commands {
         self.commands.get(&index)
     }
 
-    /// The node that got a VM under an epoch.
+    /// The node that last got a VM under an epoch.
     #[must_use]
     pub fn assigned(&self, vm: VmId, epoch: VmEpoch) -> Option<NodeId> {
         self.assigned.get(&(vm, epoch)).copied()
@@ -165,9 +166,15 @@ impl Commands {
     ) -> Result<(), String> {
         let Command::ReportVm { node, report } = command else { return Ok(()) };
         let Some(vm) = before.vms.get(&report.vm) else { return Ok(()) };
-        // A removal is about the assignment, not about one start.
-        let current = vm.assignment == Some(Assignment { node: *node, epoch: report.epoch })
-            && (vm.incarnation == report.incarnation || report.event == VmReportEvent::Removed);
+        let is_assigned = vm.assignment == Some(Assignment { node: *node, epoch: report.epoch });
+        let current = match report.event {
+            VmReportEvent::Migration(id, _) => {
+                vm.migration().is_some_and(|it| it.id == id && [it.from, it.to].contains(node))
+            }
+            // A removal is about the assignment, not about one start.
+            VmReportEvent::Removed => is_assigned,
+            _ => is_assigned && vm.incarnation == report.incarnation,
+        };
         self.stale_reports += u64::from(!current);
         if !current && (!before.vms.ptr_eq(&after.vms) || !matches!(result, CommandResult::Refused { .. })) {
             return Err(format!(
@@ -192,8 +199,12 @@ impl Commands {
                 Some(_) => {}
             }
             let Some(assignment) = vm.assignment else { continue };
+            let has_moved_from = |node| {
+                vm.migration()
+                    .is_some_and(|it| (it.from, it.to, &it.stage) == (node, assignment.node, &Stage::Committed))
+            };
             match self.assigned.insert((*id, assignment.epoch), assignment.node) {
-                Some(other) if other != assignment.node => {
+                Some(other) if other != assignment.node && !has_moved_from(other) => {
                     let Assignment { node, epoch } = assignment;
                     return Err(format!(
                         "VM {} is given to node {node} under epoch {epoch}, as to node {other}",

@@ -18,6 +18,7 @@ mod locks;
 mod log;
 mod machines;
 mod members;
+pub mod moves;
 mod names;
 mod partition;
 mod replacements;
@@ -58,6 +59,7 @@ pub struct Checks {
     pub contact: Contact,
     pub leaders: Leaders,
     pub machines: Machines,
+    pub moves: moves::Moves,
     pub leases: Leases,
     pub locks: Locks,
     /// One on each node, wherever that goes.

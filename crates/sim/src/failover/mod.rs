@@ -111,7 +111,7 @@ impl World {
         }
     }
 
-    fn count(&mut self, what: &'static str) {
+    pub fn count(&mut self, what: &'static str) {
         *self.stats.applications.entry(what).or_default() += 1;
     }
 }

@@ -156,11 +156,11 @@ impl World {
         status.is_some_and(|status| status.role == Role::Leader)
     }
 
-    fn suffer(&mut self, shot: Shot) {
+    pub fn suffer(&mut self, shot: Shot) {
         self.shoot(&Injection { at: 0, shot, salt: 0 });
     }
 
-    fn cut_off(&mut self, node: NodeIx, lasts: Nanos) {
+    pub fn cut_off(&mut self, node: NodeIx, lasts: Nanos) {
         let others = (0..self.nodes.len()).filter(|peer| *peer != node);
         self.suffer(Shot::Partition { blocked: others.flat_map(|peer| [(node, peer), (peer, node)]).collect(), lasts });
     }

@@ -5,6 +5,7 @@ use compute::app::{AppRecord, AppSpec, Route, Tls};
 use compute::{Policy, Restart, VmOptions, VmSpec};
 use futures::FutureExt;
 use metadata::balancing::{Choice, NotConnected, ReplicaSearch};
+use metadata::cluster_settings::DRAIN_LIVE;
 use metadata::{AppChange, Command, Metadata, NodeLifecycle};
 use ports::Core;
 use workers::ports::Node;
@@ -41,7 +42,8 @@ fn revision(state: &Metadata, path: &str, stop_first: bool) -> Command {
     })
 }
 
-pub async fn deploy(client: Client) {
+/// In half of the runs, drains replace replicas instead of moving them live.
+pub async fn deploy(client: Client, seed: u64) {
     if !client.await_version(ClusterVersion::V4).await {
         return;
     }
@@ -56,6 +58,10 @@ pub async fn deploy(client: Client) {
         let next = match client.below(6) {
             0 => command(AppChange::Scale(1 + client.below(5) as u32)),
             1 => {
+                if seed % 8 < 4 && state.cluster_setting(DRAIN_LIVE) != Some(false) {
+                    let changes = vec![(DRAIN_LIVE.into(), Some("false".into()))];
+                    client.command(Command::ConfigureCluster { changes }).await;
+                }
                 drain_a_node(&client).await;
                 continue;
             }

@@ -39,7 +39,7 @@ use super::tasks::Tasks;
 pub fn start(cfg: &crate::SimConfig, outside: &Shared, tasks: &mut Tasks) {
     let client = || Client(outside.clone());
     if cfg.apps {
-        tasks.spawn(apps::deploy(client()).boxed());
+        tasks.spawn(apps::deploy(client(), cfg.seed).boxed());
         tasks.spawn(apps::connect(client()).boxed());
         return;
     }
