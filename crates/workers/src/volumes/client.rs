@@ -32,7 +32,7 @@ pub struct VolumeClient {
 
 #[allow(clippy::missing_errors_doc, reason = "the type says it for all")]
 impl VolumeClient {
-    /// It can read any volume, but write only to one that was never attached.
+    /// It can scan any volume, but write only to one that was never attached.
     pub(crate) fn for_task(context: &Context, group: GroupId) -> VolumeClient {
         let by = Attachment::default();
         VolumeClient { context: context.clone(), group, by, retry: FOR_TASKS, seen: 0.into(), next_sequence: 0.into() }
@@ -51,7 +51,9 @@ impl VolumeClient {
 
     /// Returns a client that only reads and fences nobody, and the volume's blocks.
     pub async fn look_on(context: &Context, grant: VolumeGrant) -> Result<(VolumeClient, u64)> {
-        let client = VolumeClient::for_task(context, grant.group);
+        // The volume refuses reads from before its writer, and QEMU reads the first sector when it starts.
+        let by = Attachment { revision: grant.revision, ..Attachment::default() };
+        let client = VolumeClient { by, ..VolumeClient::for_task(context, grant.group) };
         let (_, blocks) = client.commit(&Command::Noop).await?;
         Ok((client, blocks))
     }
