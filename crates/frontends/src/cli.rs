@@ -303,7 +303,8 @@ fn one_call<'r, C: Send + Sync + 'static>(
     mut input: Value,
 ) -> Result<Wanted<'r>, OpError> {
     rpc::validate(spec.input(), &mut input).map_err(|error| as_typed(spec, error))?;
-    let then = match spec.follow_up.filter(|then| at.get_flag(then.flag)) {
+    // A dry run leaves nothing to wait for.
+    let then = match spec.follow_up.filter(|then| at.get_flag(then.flag) && input["dry_run"] != true) {
         None => None,
         Some(then) => registry.get(then.operation).map(|next| {
             let known = spec.positional.iter().filter(|name| next.spec().fields().any(|(field, _)| field == **name));

@@ -37,7 +37,7 @@ impl PlannedVm {
             "moves" => format!("moves live to {to}"),
             "restarts" => format!("restarts on {to}"),
             "replaced" => format!("is replaced on {to}"),
-            other => format!("{other}, and cannot move live"),
+            _ => "cannot move live".to_owned(),
         };
         let reason = self.reason.as_ref().map(|reason| format!(": {reason}"));
         format!("VM {} {what}{}", self.vm, reason.unwrap_or_default())

@@ -18,6 +18,8 @@ const PASSES_WITHIN: Millis = Millis(5_000);
 const COMMAND_RESERVE: Millis = Millis(1_000);
 const LOOK_PAUSE: Millis = Millis(20);
 
+const CANCELLED: &str = "it was cancelled";
+
 const DOCS: &str = "The guest keeps running while its memory, its root disk and its local volumes are copied. It is then halted for \
                     a moment, and continues on the other node with its connections. If the move fails, it stays where it is. The \
                     ports that a VM publishes move to the other node's addresses.";
@@ -77,7 +79,14 @@ pub(super) fn operation() -> Operation<Ports> {
         operation: "vm.progress",
         help: "Wait until the move has ended, showing the progress",
     })
-    .text(|view: MoveView| human::one_line(&format!("vm {} {}", view.name, view.summary)))
+    .text(text)
+}
+
+fn text(MoveView { name, from, summary, reason, .. }: MoveView) -> String {
+    human::one_line(&match reason.as_deref() {
+        Some(CANCELLED) => format!("the move is cancelled: vm {name} stays on {from}"),
+        _ => format!("vm {name} {summary}"),
+    })
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<MoveView, OpError> {
@@ -117,7 +126,7 @@ fn cancellation(metadata: &Metadata, vm: &VmRecord) -> Result<MoveChange, OpErro
         ));
         return Err(error.hint(format!("`muster node resume {name}` ends a drain and its moves")));
     }
-    Ok(MoveChange::Abort { id: migration.id, reason: "it was cancelled".into() })
+    Ok(MoveChange::Abort { id: migration.id, reason: CANCELLED.into() })
 }
 
 async fn choose_target(call: &Call<Ports>, vm: &VmRecord, wanted: Option<NodeId>) -> Result<NodeId, OpError> {
@@ -152,7 +161,7 @@ fn remedy(vm: &VmRecord) -> String {
             format!("a guest can move after `muster vm restart {name}`")
         }
         Some(_) => format!("`muster vm inspect {name}` shows its state and settings"),
-        None => "`muster node list` shows the nodes".into(),
+        None => "`muster node list` shows the nodes, and `muster node resume` ends a drain".into(),
     }
 }
 

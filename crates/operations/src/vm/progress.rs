@@ -1,6 +1,7 @@
 //! `vm.progress`: follows the live move of a guest to its end.
 
 use base::{ErrorCode, Millis, Mono, VmId};
+use compute::VmPhase;
 use compute::migration::{Migration, Stage};
 use futures::StreamExt;
 use futures::future::select;
@@ -87,6 +88,10 @@ impl Following {
             let now = call.clock.now().mono;
             match migration.stage {
                 Stage::Arrived { .. } => return Ok(Step { done: true, state, progress: None }),
+                Stage::Aborted { .. } if vm.phase == VmPhase::Running && vm.is_on(migration.from) => {
+                    let hint = format!("it stays on {}; `muster vm move {}` tries again", state.from, vm.name);
+                    return Err(over(&state.summary).hint(hint));
+                }
                 _ if !vm.is_moving() => return Err(over(&state.summary)),
                 _ if input.timeout_s.is_some_and(|limit| now.since(self.began).0 >= u64::from(limit) * 1_000) => {
                     let message = format!("VM {} {}", input.name, state.summary);
@@ -114,7 +119,8 @@ impl Following {
 
 fn text(Step { state, progress, .. }: Step) -> String {
     let what = match progress {
-        Some(MoveProgress { step, total_bytes: 0, .. }) => step,
+        Some(MoveProgress { step, total_bytes: 0, .. }) if step.ends_with("ing") => step,
+        Some(MoveProgress { step, total_bytes: 0, .. }) => format!("copying {step}"),
         Some(MoveProgress { step, done_bytes, total_bytes, passes, throttle_percent }) => {
             let mut text = format!("copying {step}: {} of {}", human::size(done_bytes), human::size(total_bytes));
             if passes > 1 {

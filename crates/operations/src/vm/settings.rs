@@ -70,11 +70,11 @@ pub(crate) struct Settings {
     /// Let it use Kafka and the API of this cluster, with these roles: each `ROLE[:PREFIX]`, or `none` for ACLs alone.
     #[schemars(length(max = 32))]
     role: Option<Vec<String>>,
-    /// Volumes to mount, each `NAME:/PATH[:ro]`. Local ones tie the VM to their node. With `:nocopy`, a new one does not get the image's files.
+    /// Volumes to mount, each `NAME:/PATH[:ro]`. Local ones tie the VM to their node, except in a live move. With `:nocopy`, a new one does not get the image's files.
     volume: Option<Vec<String>>,
     /// Read-only folders, each `IMAGE:/PATH`; the command line also takes `./FOLDER:/PATH`. One at the path of a new volume fills it.
     folder: Option<Vec<String>>,
-    /// Keep the root disk from one start to the next. This ties the VM to its node.
+    /// Keep the root disk from one start to the next. This ties the VM to its node, except in a live move.
     keep_root: Option<bool>,
     /// Size of the root disk, such as `20G`.
     root_size: Option<String>,

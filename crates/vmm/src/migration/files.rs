@@ -37,8 +37,12 @@ pub(super) async fn serve(
     let mut done_bytes = 0;
     let mut next = 0;
     loop {
-        *progress.lock() =
-            MoveProgress { step: MoveStep::Files, done_bytes, total_bytes: used_bytes, ..Default::default() };
+        *progress.lock() = MoveProgress {
+            step: MoveStep::Files,
+            done_bytes,
+            total_bytes: used_bytes.max(done_bytes),
+            ..Default::default()
+        };
         let file = file.clone();
         let Some((offset, data)) = spawn_blocking(move || next_chunk(&file, next, bytes)).await?? else {
             return send(control, &ToTarget::EndOfFile).await;

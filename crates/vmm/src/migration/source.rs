@@ -331,7 +331,7 @@ impl<'a> Source<'a> {
             match state["status"].as_str().unwrap_or_default() {
                 "pre-switchover" => return Ok(monitor.stopped_at.unwrap_or_else(Instant::now)),
                 "setup" | "active" => {}
-                other => return Err(said(state["error-desc"].as_str().unwrap_or(other)).into()),
+                other => return Err(explain(state["error-desc"].as_str().unwrap_or(other)).into()),
             }
             let progress = memory_progress(&state);
             *self.progress.lock() = progress;
@@ -370,5 +370,13 @@ fn memory_progress(state: &Value) -> MoveProgress {
         total_bytes: number("total"),
         passes: number("dirty-sync-count"),
         throttle_percent: state["cpu-throttle-percentage"].as_u64().unwrap_or(0),
+    }
+}
+
+/// QEMU writes to a socket of this process, which is closed when the lane to the target ends.
+fn explain(description: &str) -> io::Error {
+    match description.contains("Broken pipe") {
+        true => io::Error::other("the connection to the target has ended"),
+        false => said(description),
     }
 }
