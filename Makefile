@@ -334,6 +334,12 @@ bench-volumes: setup
 	$(BUILD_DIST)
 	MUSTER_BIN=$(DIST) $(CARGO) run -p testkit --example volumes -- $(PARTS)
 
+## make bench-moves   the time and the pause of a live move, beside bare QEMU; ROUNDS=... for another number than 25
+.PHONY: bench-moves
+bench-moves: setup
+	$(BUILD_DIST)
+	MUSTER_BIN=$(DIST) $(CARGO) run -p testkit --example moves -- $(ROUNDS)
+
 ## make bench-projects   builds, waking and growing; CORPUS=... is a list of Compose files that are also tried
 .PHONY: bench-projects
 bench-projects:
