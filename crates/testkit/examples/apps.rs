@@ -169,7 +169,9 @@ fn updates(bench: &mut Bench) -> Result<()> {
     report(&format!("{UPDATES} updates"), &repeat(UPDATES, "muster app deploy web -e ROUND=$round --wait")?);
     let drain = "node=$(muster app inspect web | awk '$3 == \"ready\" { print $4; exit }')
         muster node drain $node --wait; muster node resume $node; muster app wait web";
-    report(&format!("{DRAINS} drains"), &repeat(DRAINS, drain)?);
+    report(&format!("{DRAINS} drains with live moves"), &repeat(DRAINS, drain)?);
+    bench.shell.run("muster cluster configure --config vm.move.on.drain=false")?;
+    report(&format!("{DRAINS} drains with new replicas"), &repeat(DRAINS, drain)?);
     Ok(())
 }
 

@@ -252,7 +252,8 @@ fn a_drained_node_gives_up_leaderships_and_vms_and_takes_nothing_until_it_resume
         ensure!(told.status.success() && told.text().contains("is draining"), "{}", told.text());
         let moved =
             wait_vm(by, "web1", MOVED_LIMIT, "it runs elsewhere", |vm| runs(vm) && vm["node"] != name.as_str())?;
-        ensure!(moved["epoch"].as_u64() > vm["epoch"].as_u64(), "{vm} became {moved}");
+        let is_same_guest = moved["epoch"] == vm["epoch"] && moved["incarnation"] == vm["incarnation"];
+        ensure!(is_same_guest && moved["last_move"]["from"] == name.as_str(), "{vm} became {moved}");
         let drained = cluster.nodes.iter().find(|node| node.name == name).context("it is one of them")?;
         wait_until(PATIENCE, "its hypervisor is gone and it leads nothing", || {
             ensure!(drained.hypervisors().is_empty(), "{:?} run", drained.hypervisors());

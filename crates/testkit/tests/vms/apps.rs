@@ -13,6 +13,10 @@ use crate::witness::PATIENCE;
 pub const SERVER: &str = r##"-- sh -c 'cd /tmp; [ $V != broken ] || { echo no database; exit 3; }; mkdir cgi-bin; touch ok
     printf "#!/bin/sh\nsleep 1; echo Content-Type: text/plain; echo; echo $V" >cgi-bin/slow; chmod +x cgi-bin/slow
     echo $V $MUSTER_NODE >index.html; echo serving $V; exec httpd -f'"##;
+const READY_REPLICAS: &str = "muster app inspect web | awk '$3 == \"ready\" { print $1 }' | sort";
+/// Drains the node of a replica, and takes it back.
+const DRAIN: &str = "node=$(muster app inspect web | awk '$3 == \"ready\" { print $4; exit }')
+    muster node drain $node --wait; muster node resume $node";
 
 #[test]
 #[ignore = "part of make test-vms"]
@@ -31,8 +35,14 @@ fn updates_and_drains_lose_no_request() {
                 shell.run("muster app deploy web -e V=two --wait")?;
                 let failed = shell.run("! muster app deploy web -e V=broken --wait")?;
                 ensure!(failed.contains("| no database") && failed.contains("rolled back to revision 2"), "{failed}");
-                let node = get(address, "web", "/")?.replace("two ", "");
-                shell.run(&format!("muster node drain {node} --wait; muster node resume {node}")).map(drop)
+                shell.run("muster app wait web")?;
+                let before = shell.run(READY_REPLICAS)?;
+                shell.run(DRAIN)?;
+                let moved = shell.run(READY_REPLICAS)?;
+                ensure!(moved == before, "a live drain has replaced {before} with {moved}");
+                shell.run(&format!("muster cluster configure --config vm.move.on.drain=false; {DRAIN}"))?;
+                ensure!(shell.run(READY_REPLICAS)? != before, "no replica of {before} was replaced");
+                Ok(())
             },
         )?;
         ensure!(tally.failures.is_empty() && tally.answers.keys().eq(["one", "two"]), "{tally:?}");

@@ -91,6 +91,8 @@ fn every_ending_keeps_what_was_written_to_every_disk() {
         muster(node, &format!("image import box {}", tree.display()))?;
         muster(node, "volume create new --size 64M --node node1")?;
         muster(node, "volume clone new clone")?;
+        // The disks are read on this node, so a drain must not move them away with their guest.
+        muster(node, "cluster configure --config vm.move.on.drain=false")?;
         let with_volumes = ENDINGS.iter().map(|row| (row, VOLUMES));
         let without = ENDINGS.iter().filter(|(ending, ..)| ROOT_ENDINGS.contains(ending)).map(|row| (row, &[][..]));
         for (&(ending, flags, then), volumes) in with_volumes.chain(without) {

@@ -74,9 +74,14 @@ fn tied_vms_stay_when_others_fail_over_or_are_drained() {
         let node = &cluster.nodes[1];
         let untouched = |vm: &Value| vm["phase"] == "Running" && vm["incarnation"] == 1;
         wait_vm(node, "manual", "has run on", untouched)?;
+        // A live move would take the root disk along.
+        succeed(node, &["cluster", "configure", "--config", "vm.move.on.drain=false"])?;
         let said = succeed(node, &["node", "drain", &from])?;
-        ensure!(said.lines().skip(1).eq(["VM kept stays: it keeps its root disk"]), "{said}");
-        runs_elsewhere(node, "manual", &from)?;
+        for part in ["VM manual restarts on", "vm.move.on.drain is false", "VM kept stays: it keeps its root disk"] {
+            ensure!(said.contains(part), "no {part:?}: {said}");
+        }
+        let restarted = runs_elsewhere(node, "manual", &from)?;
+        ensure!(restarted["last_move"].is_null(), "it has moved live: {restarted}");
         wait_vm(node, "kept", "has run on", untouched).map(drop)
     });
 }

@@ -10,6 +10,8 @@ use crate::witness::PATIENCE;
 const FUNCTIONS: &str = "fill() { muster exec db -- sh -ec 'head -c 6000000 /dev/urandom >/data/file; sync; md5sum /data/file' >$1; }
     holds() { muster vm wait ${2:-db}; muster exec ${2:-db} -- sh -ec 'echo 3 >/proc/sys/vm/drop_caches; md5sum /data/file' | cmp - $1; }
     stop() { muster vm stop db; muster vm wait db --until stopped; }";
+/// A live move would keep the guest and take its volumes along. These tests are about what a new guest finds.
+const DRAINS_RESTART: &str = "muster cluster configure --config vm.move.on.drain=false";
 
 fn start(folder: &Folder, nodes: usize, flags: &str) -> Result<(Cluster, Shell)> {
     let cluster = Cluster::start(folder, nodes)?;
@@ -45,6 +47,7 @@ fn a_replicated_volume_grows_and_is_copied_and_restored() {
 fn a_volume_is_moved_and_converted_and_outlives_its_nodes() {
     Folder::scenario("moves", |folder| {
         let (mut cluster, shell) = start(folder, 4, "--node node2")?;
+        shell.run(DRAINS_RESTART)?;
         shell.run("muster volume snapshot data first; fill second; muster node drain node2 --move-volumes --wait; holds second")?;
         ensure!(await_host(&cluster, "db", None)? != 1, "the VM has stayed");
         shell.run(
@@ -117,7 +120,7 @@ END
         )?;
         let vm = await_whole(&cluster, "shop-data")?["vms"][0].clone();
         let host = &cluster.nodes[await_host(&cluster, vm.as_str().unwrap_or_default(), None)?].name;
-        shell.run(&format!("muster node drain {host} --wait; muster node resume {host}"))?;
+        shell.run(&format!("{DRAINS_RESTART}; muster node drain {host} --wait; muster node resume {host}"))?;
         shell.soon_says("muster app logs shop-db", "start 2")?;
 
         shell.run("muster app scale shop-db 0 --wait; muster cluster configure --config volume.default.replicas=3; muster volume create work --size 64M
