@@ -90,7 +90,10 @@ impl Cluster {
         let result = self.state.apply(self.state.applied + 1, &envelope);
         let snapshot = self.state.encode();
         assert!(snapshot.len() as u64 <= bytes_max, "{envelope:?} adds too much");
-        assert!(Metadata::decode(&snapshot).unwrap() == self.state, "the snapshot differs after {envelope:?}");
+        assert!(
+            Metadata::decode(&snapshot).expect("a snapshot decodes") == self.state,
+            "the snapshot differs after {envelope:?}"
+        );
         result
     }
 
@@ -141,11 +144,11 @@ impl Cluster {
     }
 
     fn vm(&self) -> &VmRecord {
-        self.state.vm(VM).unwrap()
+        self.state.vm(VM).expect("the VM exists")
     }
 
     fn stage(&self) -> &Stage {
-        &self.vm().last_migration().unwrap().stage
+        &self.vm().last_migration().expect("it has moved").stage
     }
 
     fn move_to(&self, to: NodeId) -> Command {

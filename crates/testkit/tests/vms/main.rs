@@ -14,6 +14,7 @@ mod images;
 mod inputs;
 mod jobs;
 mod kernels;
+mod moves;
 mod network;
 mod programs;
 mod replicated;

@@ -1,0 +1,97 @@
+//! Moves that cannot succeed end in bounded time, with a reason, and leave the guest unharmed.
+
+use std::net::TcpListener;
+
+use anyhow::{Result, ensure};
+use testkit::{Cluster, SmallDisk};
+
+use super::{READER, begin_slow_move, ensure_only_on, ensure_undisturbed, shell, start_writer};
+use crate::witness::scenario;
+
+#[test]
+#[ignore = "part of make test-vms"]
+fn a_change_in_the_middle_ends_the_move() -> Result<()> {
+    scenario("move-changes", |folder, witness| {
+        let cluster = Cluster::start(folder, 3)?;
+        let shell = start_writer(folder, &cluster, witness)?;
+        shell.fails("muster vm move web --to node2", "it runs on node2 already")?;
+        shell.fails("muster vm move web --cancel", "is not moving")?;
+        for (change, reason) in [
+            ("muster vm move web --cancel", "it was cancelled"),
+            ("muster vm update web --restart on-failure", "settings were updated"),
+            ("muster node drain node3; muster node resume node3", "node node3 is draining"),
+        ] {
+            begin_slow_move(&shell, "node3")?;
+            shell.fails("muster vm move web --to node1", "it is moving to node3 already")?;
+            shell.fails("muster volume snapshot data now", "VM web is moving")?;
+            shell.run(change)?;
+            shell.fails("muster vm progress web", reason)?;
+            ensure_only_on(&cluster, &shell, "node2")?;
+            ensure_undisturbed(&cluster, witness)?;
+        }
+
+        // A guest that is stopped or deleted writes out its disks first.
+        for (change, back) in [
+            ("muster vm stop web; muster vm wait web --until stopped", "muster vm start web; muster vm wait web"),
+            (
+                "muster vm delete web; muster vm wait web --until gone",
+                "muster vm create web --image box -v data:/data --wait -- sleep 999",
+            ),
+        ] {
+            begin_slow_move(&shell, "node3")?;
+            shell.run(&format!("guest 'echo \"{change}\" >/data/note'; {change}; {back}"))?;
+            shell.says("guest 'cat /data/note'", change)?;
+            ensure_only_on(&cluster, &shell, "node2")?;
+        }
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "part of make test-vms"]
+fn a_guest_that_outruns_the_copy_stays() -> Result<()> {
+    scenario("move-outrun", |folder, witness| {
+        let cluster = Cluster::start(folder, 2)?;
+        let shell = shell(folder, &cluster);
+        witness.create_vm(&cluster.nodes[0], "web", &[])?;
+        shell.run("muster vm wait web; muster cluster configure --config vm.move.rate.bytes=2000000")?;
+        // The guest rewrites 16 MB all the time, and even a hundredth of its speed is more than the copy's.
+        shell.run("guest 'tr \"\\0\" x </dev/zero | head -c 16000000 >/tmp/x; (while cat /tmp/x 1<>/tmp/y; do :; done) >/dev/null 2>&1 &'")?;
+        let said = shell.run("! muster vm move web --wait")?;
+        ensure!(said.contains("the guest is slowed by") && said.contains("faster than it can be copied"), "{said}");
+        shell.run("guest 'rm /tmp/x'")?;
+        ensure_undisturbed(&cluster, witness)
+    })
+}
+
+#[test]
+#[ignore = "part of make test-vms, needs root"]
+fn a_target_without_room_or_the_port_is_refused() -> Result<()> {
+    scenario("move-room", |folder, witness| {
+        let mut cluster = Cluster::prepare(folder, 3)?;
+        let _disk = SmallDisk::mount(&cluster.nodes[2].data_dir.join("volumes"), 80)?;
+        cluster.form()?;
+        let shell = start_writer(folder, &cluster, witness)?;
+        shell.run("guest 'head -c 30000000 /dev/urandom >/data/large; sync'")?;
+        shell.fails(
+            "muster vm move web --to node3 --wait",
+            "on node3: cannot store the guest's files: the host's disk is full",
+        )?;
+        ensure_only_on(&cluster, &shell, "node2")?;
+
+        // A guest takes the host's memory only as it uses it.
+        let free = "muster vm explain web -o json | jq '.nodes[] | select(.node == \"node1\") | .free_mib'";
+        shell.run(&format!("muster vm create large --node node1 --memory-mib $(( ($({free}) - 300) * 127 / 128 ))"))?;
+        shell.soon_says("muster vm inspect large -o json | jq -r .node", "node1")?;
+        shell.fails("muster vm move web --to node1", "MiB needed")?;
+        shell.run("muster vm delete large")?;
+        ensure_undisturbed(&cluster, witness)?;
+        shell.run(READER)?;
+
+        // All nodes are on this machine, so the guest's own port is in the way.
+        let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
+        shell.run(&format!("muster vm create server --publish 127.0.0.1:{port}:7 --wait -- nc -ll -p 7 -e cat"))?;
+        shell.fails("muster vm move server --wait", "the port is in use on this host")?;
+        shell.says(&format!("echo ping | timeout 20 busybox nc -w 2 127.0.0.1 {port} || true"), "ping")
+    })
+}
