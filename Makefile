@@ -106,10 +106,11 @@ test-packages: package
 	for suite in $(SUITES); do scripts/clean-system $$suite $(TARGET_DIR)/systems/$$suite && \
 		packaging/tests/run $(PACKAGED) $(TARGET_DIR)/systems/$$suite || exit; done
 
-## make test-hosts   VMs, apps, templates and fencing under the packaged service: on Debian 13, and under KVM; needs root
+## make test-hosts   VMs, apps, templates, moves and fencing under the packaged service: on Debian 13, and under KVM; needs root
 # The package has the program of `make build`. PACKAGES=... names a folder with another one.
 HOST_PACKAGES := $(or $(PACKAGES),$(TARGET_DIR)/quick-packages)
 HOST_SYSTEM := $(TARGET_DIR)/systems/trixie
+OLDER_SYSTEM := $(TARGET_DIR)/systems/bookworm
 EMULATOR := $(TARGET_DIR)/systems/emulator
 HOSTS ?= emulated kvm
 .PHONY: test-hosts
@@ -121,6 +122,8 @@ ifndef PACKAGES
 endif
 	scripts/clean-system trixie $(HOST_SYSTEM)
 	$(if $(filter emulated,$(HOSTS)),packaging/tests/run $(HOST_PACKAGES) $(HOST_SYSTEM) runs_the_checks_of_a_host)
+	$(if $(filter emulated,$(HOSTS)),scripts/clean-system bookworm $(OLDER_SYSTEM))
+	$(if $(filter emulated,$(HOSTS)),OLDER_SYSTEM=$(OLDER_SYSTEM) NEWER_SYSTEM=$(HOST_SYSTEM) $(RUN_TESTS) --suite hosts -p testkit)
 	$(if $(filter kvm,$(HOSTS)),scripts/kvm-emulator $(EMULATOR))
 	$(if $(filter kvm,$(HOSTS)),packaging/tests/kvm $(HOST_PACKAGES) $(HOST_SYSTEM) $(EMULATOR) $(HOST_STEPS))
 

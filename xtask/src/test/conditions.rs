@@ -19,6 +19,8 @@ pub enum Suite {
     Sql,
     /// Those of `make test-scale`, which need an optimized binary in MUSTER_BIN
     Scale,
+    /// Those of `make test-hosts`, which need the systems that it installs
+    Hosts,
 }
 
 /// What a test needs in order to run.
@@ -36,10 +38,11 @@ pub enum Condition {
     DockerCompose,
 }
 
-const REASONS: [(Condition, &str); 9] = [
+const REASONS: [(Condition, &str); 10] = [
     (Condition::Suite(Suite::Long), "part of make test-long"),
     (Condition::Suite(Suite::Vms), "part of make test-vms"),
     (Condition::Suite(Suite::Scale), "part of make test-scale"),
+    (Condition::Suite(Suite::Hosts), "part of make test-hosts"),
     (Condition::IdleMachine, "needs an idle machine"),
     (Condition::Root, "needs root"),
     (Condition::RealTime, "needs real-time priority"),

@@ -58,6 +58,7 @@ mod transactions;
 mod upgrades;
 mod verbs;
 mod vm_lifetimes;
+mod vm_moves;
 mod vm_web_server;
 mod vms;
 mod write_rules;
