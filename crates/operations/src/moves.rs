@@ -1,6 +1,8 @@
 //! Follows replicas and VMs that move to other nodes.
 
-use base::{ErrorCode, GroupId, Millis, NodeId};
+use std::collections::BTreeSet;
+
+use base::{ErrorCode, GroupId, Millis, NodeId, VmId};
 use futures::StreamExt;
 use metadata::Metadata;
 use ports::{CountRelays, Ports};
@@ -75,6 +77,12 @@ where
         }
     };
     futures::stream::try_unfold(Some((call, look, String::new())), next).boxed()
+}
+
+/// The VMs whose guests a drain of the node moves live.
+pub(crate) fn moving_live(metadata: &Metadata, node: NodeId, answers: impl Fn(NodeId) -> bool) -> BTreeSet<VmId> {
+    let fates = metadata.drain_plan(node, &mut metadata.vm_hosts(None, answers));
+    fates.into_iter().filter(|(_, fate)| fate.is_live()).map(|(vm, _)| vm.id).collect()
 }
 
 /// A node of an earlier release has none, and one that is slow to answer may have some.

@@ -59,6 +59,18 @@ pub const EXCEPTIONS: &[Exception] = &[
     },
     Exception {
         rule: "sleep-in-test",
+        path: "crates/testkit/examples/moves/bare.rs",
+        item: "sleep(",
+        reason: "wait_until looks too seldom for a time that is measured",
+    },
+    Exception {
+        rule: "sleep-in-test",
+        path: "crates/testkit/examples/moves/main.rs",
+        item: "sleep(",
+        reason: "the probe of a connection sends at a steady rate",
+    },
+    Exception {
+        rule: "sleep-in-test",
         path: "crates/testkit/src/load/producer.rs",
         item: "sleep(",
         reason: "it is a client that rests between two runs; nothing is judged by it",

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use base::{ErrorCode, Millis, NodeId, VmId};
+use base::{ErrorCode, Millis, NodeId};
 use metadata::{Command, Metadata, NodeLifecycle};
 use ports::{Ports, node_name};
 use rpc::human::count;
@@ -11,6 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::common::{command, find_node, status_of};
+use crate::moves::moving_live;
 
 mod addresses;
 pub(crate) mod drain;
@@ -86,12 +87,6 @@ pub(crate) fn going(metadata: &Metadata, node: NodeId) -> NodeRemovalStatus {
     let plan::Plan { vms: plan, unmovable } =
         handing_over.map(|it| plan::plan(metadata, node, it, |_| true)).unwrap_or_default();
     NodeRemovalStatus { id: node.0, name, lifecycle: lifecycle.into(), replicas, vms, unmovable, plan, volumes }
-}
-
-/// The VMs whose guests a drain of the node moves live.
-pub(crate) fn moving_live(metadata: &Metadata, node: NodeId, answers: impl Fn(NodeId) -> bool) -> BTreeSet<VmId> {
-    let fates = metadata.drain_plan(node, &mut metadata.vm_hosts(None, answers));
-    fates.into_iter().filter(|(_, fate)| fate.is_live()).map(|(vm, _)| vm.id).collect()
 }
 
 /// Replicas and VMs on a node.

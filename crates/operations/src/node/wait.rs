@@ -10,9 +10,9 @@ use rpc::{Call, Example, FollowUp, Method, OpError, Operation, Scope, Typed, WRI
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{NodeRemovalStatus, find_going, going, kept_by, moving_live};
+use super::{NodeRemovalStatus, find_going, going, kept_by};
 use crate::common::{NodeAnswer, latest, statuses};
-use crate::moves::{self, Progress, State};
+use crate::moves::{self, Progress, State, moving_live};
 
 pub(super) const FLAG: FollowUp =
     FollowUp { flag: "wait", operation: "node.wait", help: "Wait until everything has moved, showing the progress" };

@@ -26,7 +26,7 @@ pub(super) fn plan(metadata: &Metadata, node: NodeId, targets: &[NodeId]) -> (Ve
     let mut refusals = Vec::new();
     let mut seen = BTreeSet::new();
     let mut hosts = metadata.vm_hosts(None, |_| true);
-    let live = crate::node::moving_live(metadata, node, |it| it == node || targets.contains(&it));
+    let live = crate::moves::moving_live(metadata, node, |it| it == node || targets.contains(&it));
     for volume in metadata.volumes_on(node).filter(|it| !it.is_converting() && !it.is_leftover()) {
         // A guest that moves live takes its volumes along.
         if seen.contains(&volume.id) || metadata.volume_users(volume.id).any(|(vm, _)| live.contains(&vm.id)) {
