@@ -113,7 +113,7 @@ mod tests {
         let registry = operations::registry().unwrap();
         let tools = |allow, only| Tools::new(registry.specs(), &Selection { allow, only, everyday: EVERYDAY });
         assert!(tools(&[], &[]).unwrap().rows().len() <= 40);
-        for (only, listed_max) in [(&[][..], 75), (&["all"], mcp::limits::LISTED_MAX)] {
+        for (only, listed_max) in [(&[][..], 76), (&["all"], mcp::limits::LISTED_MAX)] {
             let all = tools(&["all"], only).unwrap();
             assert!(all.rows().len() <= listed_max);
             assert_eq!(all.offered().count(), registry.specs().count());

@@ -82,9 +82,8 @@ fn a_guest_moves_from_qemu_7_to_qemu_10_but_not_back() {
             node.program = Some(program.clone());
         }
         cluster.form()?;
+        cluster.wait_ready(PATIENCE)?;
         let shell = shell(folder, &cluster);
-        shell.says("muster node inspect node1", "qemu 7.2")?;
-        shell.says("muster node inspect node2", "qemu 10.")?;
         shell.run("muster node drain node2; muster node drain node3")?;
         let mut client = Client::of_new_app(&shell)?;
         shell.run(

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use testkit::{Cluster, SmallDisk};
 
 use super::{READER, begin_slow_move, ensure_only_on, ensure_undisturbed, shell, start_writer};
-use crate::witness::scenario;
+use crate::witness::{PATIENCE, scenario};
 
 #[test]
 #[ignore = "part of make test-vms"]
@@ -71,6 +71,7 @@ fn a_target_without_room_or_the_port_is_refused() -> Result<()> {
         let mut cluster = Cluster::prepare(folder, 3)?;
         let _disk = SmallDisk::mount(&cluster.nodes[2].data_dir.join("volumes"), 80)?;
         cluster.form()?;
+        cluster.wait_ready(PATIENCE)?;
         let shell = start_writer(folder, &cluster, witness)?;
         shell.run("guest 'head -c 30000000 /dev/urandom >/data/large; sync'")?;
         shell.fails(
