@@ -28,6 +28,7 @@ use crate::detect::{DetectError, HypervisorCheck};
 use crate::disks::{self, Disk, Standby};
 use crate::error::SourceError;
 use crate::event::{Accelerator, Hypervisor, StartVm};
+use crate::guest::setup;
 use crate::image::{BootFiles, IMAGE_MINIMAL, ImageStore, Progress};
 use crate::leases::Leases;
 use crate::migration::machine::{self, Machine as RecordedMachine};
@@ -131,7 +132,11 @@ pub(crate) async fn launch(
     loaded.map_or(Ok(()), |template| crate::template::check_platform(template, &hypervisor))?;
     let directory = &host.directory(spec.id);
     clear(directory).map_err(LaunchError::io("clear the directory"))?;
-    crate::guest::setup::save(directory, spec, &host.node, &host.secrets).await?;
+    let clone_seed = match &incoming {
+        Some(incoming) => incoming.clone_seed(),
+        None => template.map(|_| setup::random_seed()).transpose()?,
+    };
+    setup::save(directory, spec, &host.node, clone_seed, &host.secrets).await?;
     let image = fetch_image(host, spec, &progress).await?;
     let (boot, disks) = prepare(host, spec, image.as_deref(), progress, incoming.as_deref_mut()).await?;
     let template_file = template.and(image.as_deref());

@@ -21,13 +21,14 @@ pub(crate) async fn save(
     directory: &Path,
     spec: &StartVm,
     node: &str,
+    clone_seed: Option<[u8; 32]>,
     secrets: &super::Secrets,
 ) -> Result<(), LaunchError> {
     for name in [SETUP_FILE, EXIT_FILE] {
         let _ = fs::remove_file(directory.join(name));
     }
     let Some(options) = &spec.options else { return Ok(()) };
-    let setup = plan(spec, options, node)?;
+    let setup = Setup { clone_seed, ..plan(spec, options, node)? };
     secrets.fill(setup.clone()).await?;
     write(&directory.join(SETUP_FILE), &wire::encode(&setup)).map_err(LaunchError::io("write the set-up"))
 }
@@ -72,7 +73,7 @@ fn plan(spec: &StartVm, options: &VmOptions, node: &str) -> Result<Setup, Launch
         aliases: program.aliases,
         extra_hosts: program.extra_hosts,
         folders: options.disks.folders.as_ref().map(|all| all.iter().map(|folder| folder.path.clone()).collect()),
-        clone_seed: options.template().map(|_| random_seed()).transpose()?,
+        clone_seed: None,
         resumed: spec.is_resumed.then_some(true),
         root: match options.image.as_ref().map(|image| image.kind) {
             None => Root::Initrd,
@@ -115,7 +116,7 @@ fn plan(spec: &StartVm, options: &VmOptions, node: &str) -> Result<Setup, Launch
     })
 }
 
-fn random_seed() -> Result<[u8; 32], LaunchError> {
+pub(crate) fn random_seed() -> Result<[u8; 32], LaunchError> {
     let mut seed = [0; 32];
     getrandom::fill(&mut seed)
         .map_err(|error| io::Error::other(error.to_string()))

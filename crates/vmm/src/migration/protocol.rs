@@ -95,6 +95,9 @@ pub(super) struct Offer {
     pub cpu_features: Option<Vec<u8>>,
     #[n(3)]
     pub disks: Vec<OfferedDisk>,
+    /// The seed of a clone. With another one, its agent would take the guest for a new clone.
+    #[n(4)]
+    pub clone_seed: Option<[u8; 32]>,
 }
 
 #[derive(Encode, Decode)]

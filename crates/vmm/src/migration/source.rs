@@ -259,6 +259,7 @@ impl<'a> Source<'a> {
             boot_checksums: machine.boot.as_deref().map(crate::image::boot_checksums).transpose()?,
             cpu_features: if has_hosts_processor { Some(CpuFeatures::of_host(monitor).await?.encode()) } else { None },
             disks,
+            clone_seed: crate::guest::setup::load(&self.directory).and_then(|setup| setup.clone_seed),
         })
     }
 

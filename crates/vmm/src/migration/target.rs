@@ -108,6 +108,10 @@ impl Incoming {
         &self.offer.machine
     }
 
+    pub fn clone_seed(&self) -> Option<[u8; 32]> {
+        self.offer.clone_seed
+    }
+
     fn offered(&self, serial: &str) -> Result<&OfferedDisk, LaunchError> {
         self.offer.disks.iter().find(|disk| disk.serial == serial).ok_or_else(|| LaunchError::Source(unexpected()))
     }

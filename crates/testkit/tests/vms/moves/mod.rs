@@ -3,6 +3,7 @@
 mod faults;
 mod guests;
 mod refusals;
+mod reports;
 mod story;
 
 use anyhow::{Context, Result, ensure};
