@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use testkit::{Cluster, SmallDisk};
 
 use super::{READER, begin_slow_move, ensure_only_on, ensure_undisturbed, shell, start_writer};
+use crate::disks::LIMIT;
 use crate::witness::{PATIENCE, scenario};
 
 #[test]
@@ -52,7 +53,8 @@ fn a_change_in_the_middle_ends_the_move() -> Result<()> {
 fn a_guest_that_outruns_the_copy_stays() -> Result<()> {
     scenario("move-outrun", |folder, witness| {
         let cluster = Cluster::start(folder, 2)?;
-        let shell = shell(folder, &cluster);
+        // The first pass takes 40 s at this rate, and the later ones get five times as long.
+        let shell = shell(folder, &cluster).with_patience(LIMIT);
         witness.create_vm(&cluster.nodes[0], "web", &[])?;
         shell.run("muster vm wait web; muster cluster configure --config vm.move.rate.bytes=2000000")?;
         // The guest rewrites 16 MB all the time, and even a hundredth of its speed is more than the copy's.
