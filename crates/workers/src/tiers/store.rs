@@ -23,7 +23,8 @@ struct Access {
 pub(super) struct Opened {
     access: Access,
     files: Result<Arc<TierFiles>>,
-    retry_at: Mono,
+    /// The secrets are not read again before this time, because decrypting them costs more than decrypting a block.
+    valid_until: Mono,
 }
 
 pub(super) fn unfit(message: impl Into<String>) -> Failure {
@@ -81,15 +82,17 @@ impl Tiers {
     }
 
     async fn open_once(&self, store: TierStore) -> Result<Arc<TierFiles>> {
-        let access = self.access(store).await?;
         let mut opened = self.opened.lock().await;
-        let is_current =
-            |it: &&Opened| it.access == access && (it.files.is_ok() || self.context.now().mono < it.retry_at);
-        if let Some(opened) = opened.as_ref().filter(is_current) {
+        let is_valid = |it: &&Opened| it.access.store == store && self.context.now().mono < it.valid_until;
+        if let Some(opened) = opened.as_ref().filter(is_valid) {
             return opened.files.clone();
         }
-        let files = self.open(access.clone()).await;
-        *opened = Some(Opened { access, files: files.clone(), retry_at: self.after(1) });
+        let access = self.access(store).await?;
+        let files = match opened.as_ref().filter(|it| it.access == access && it.files.is_ok()) {
+            Some(opened) => opened.files.clone(),
+            None => self.open(access.clone()).await,
+        };
+        *opened = Some(Opened { access, files: files.clone(), valid_until: self.after(1) });
         files
     }
 

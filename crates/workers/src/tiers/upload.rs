@@ -16,6 +16,8 @@ use crate::{Failure, Result};
 
 /// An upload counts as at least this much memory, which bounds their number.
 const RESERVED_BYTES_MIN: u64 = 2 << 20;
+/// The encoding of a block usually adds less than this to its batches.
+const FRAMING_BYTES: usize = 16 << 10;
 
 /// One object on its way into the store.
 pub(super) struct Upload<'a> {
@@ -99,7 +101,9 @@ impl<'a> Upload<'a> {
 
     async fn append(&mut self, content: impl Encode<()> + Send + 'static, piece: Piece) -> Result<Piece> {
         let files = self.files.clone();
-        let (stored, hash) = self.tiers.context.compute(move || files.pack(&wire::encode(&content))).await?;
+        let bytes = if piece.is_block() { piece.bytes as usize + FRAMING_BYTES } else { FRAMING_BYTES };
+        let pack = move || files.pack(&wire::encode_of_size(&content, bytes));
+        let (stored, hash) = self.tiers.context.compute(pack).await?;
         let position = self.object.len() as u64;
         self.object.extend_from_slice(&stored);
         Ok(Piece { position, length: stored.len() as u64, hash, ..piece })
