@@ -26,7 +26,7 @@ pub(crate) const DATA_DIR: &str = "muster-data";
 /// Says what is logged.
 const LOG_ENV: &str = "MUSTER_LOG";
 /// What is logged otherwise.
-const LOG_DEFAULT: &str = "info,iroh=warn,noq=warn";
+const LOG_DEFAULT: &str = "info,iroh=warn,noq=warn,object_store=warn";
 /// `text` or `json`.
 const LOG_FORMAT_ENV: &str = "MUSTER_LOG_FORMAT";
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
@@ -291,7 +291,7 @@ mod tests {
 
     #[test]
     fn the_clusters_level_keeps_the_levels_of_parts() {
-        assert_eq!(with_level("", "debug"), "debug,iroh=warn,noq=warn");
+        assert_eq!(with_level("", "debug"), "debug,iroh=warn,noq=warn,object_store=warn");
         assert_eq!(with_level("kafka=trace, WARN", "info"), "info,kafka=trace");
     }
 
