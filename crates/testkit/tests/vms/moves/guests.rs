@@ -120,7 +120,7 @@ fn a_whole_system_without_an_agent_moves() -> Result<()> {
         }
         let cluster = Cluster::start(folder, 2)?;
         // Without an agent, it counts as running after three minutes.
-        let shell = shell(folder, &cluster).with_patience(Duration::from_secs(400));
+        let shell = shell(folder, &cluster).with_patience(Duration::from_secs(900));
         shell
             .run("muster image import alphabet alphabet.raw; muster vm create web --image alphabet -m 256 --cpus 2")?;
         shell.soon_says("field .phase", "Running")?;

@@ -48,20 +48,27 @@ fn a_change_in_the_middle_ends_the_move() -> Result<()> {
     })
 }
 
+/// Changes one byte of each page, which outruns the copy even at a hundredth of its speed.
+const DIRTY: &str = "static volatile char memory[16 << 20];
+void _start(void) { for (unsigned at = 0;; at += 4096) memory[at % sizeof memory] |= 1; }";
+
 #[test]
 #[ignore = "part of make test-vms"]
 fn a_guest_that_outruns_the_copy_stays() -> Result<()> {
     scenario("move-outrun", |folder, witness| {
         let cluster = Cluster::start(folder, 2)?;
-        // The first pass takes 40 s at this rate, and the later ones get five times as long.
+        // The first pass takes half a minute at this rate, and the later ones get five times as long.
         let shell = shell(folder, &cluster).with_patience(LIMIT);
         witness.create_vm(&cluster.nodes[0], "web", &[])?;
-        shell.run("muster vm wait web; muster cluster configure --config vm.move.rate.bytes=2000000")?;
-        // The guest rewrites 16 MB all the time, and even a hundredth of its speed is more than the copy's.
-        shell.run("guest 'tr \"\\0\" x </dev/zero | head -c 16000000 >/tmp/x; (while cat /tmp/x 1<>/tmp/y; do :; done) >/dev/null 2>&1 &'")?;
+        std::fs::write(folder.path().join("dirty.c"), DIRTY)?;
+        shell.run(
+            "muster vm wait web; muster cluster configure --config vm.move.rate.bytes=3000000
+             cc -static -nostdlib -O -o dirty dirty.c; muster vm exec web -- sh -c 'cat >/tmp/dirty' <dirty
+             guest 'chmod +x /tmp/dirty; /tmp/dirty >/dev/null 2>&1 &'",
+        )?;
         let said = shell.run("! muster vm move web --wait")?;
         ensure!(said.contains("the guest is slowed by") && said.contains("faster than it can be copied"), "{said}");
-        shell.run("guest 'rm /tmp/x'")?;
+        shell.run("guest 'killall dirty'")?;
         ensure_undisturbed(&cluster, witness)
     })
 }
