@@ -20,15 +20,20 @@ fn script(folder: &Folder, text: &str) -> Result<()> {
     Ok(())
 }
 
+/// Has a node that is not started yet boot its guests with [`STOCK_KERNEL`], which no other node can find.
+pub fn give_stock_kernel(folder: &Folder, node: &mut testkit::Node) -> Result<()> {
+    let at = |name| folder.path().join(name).display().to_string();
+    node.arguments.extend(["--kernel".to_owned(), at("vmlinuz")]);
+    node.environment.push(("XDG_CACHE_HOME".into(), at("cache")));
+    script(folder, STOCK_KERNEL)
+}
+
 #[test]
 #[ignore = "part of make test-vms"]
 fn a_stock_kernel_works_and_missing_drivers_are_named() {
     Folder::scenario("stock-kernel", |folder| {
-        script(folder, STOCK_KERNEL)?;
         let mut cluster = Cluster::prepare(folder, 1)?;
-        let at = |name| folder.path().join(name).display().to_string();
-        cluster.nodes[0].arguments.extend(["--kernel".to_owned(), at("vmlinuz")]);
-        cluster.nodes[0].environment.push(("XDG_CACHE_HOME".into(), at("cache")));
+        give_stock_kernel(folder, &mut cluster.nodes[0])?;
         cluster.form()?;
         let node = &mut cluster.nodes[0];
         node.wait_ready(LIMIT)?;

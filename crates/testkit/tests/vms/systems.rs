@@ -31,7 +31,7 @@ echo garbage was sent >/dev/console
 ";
 
 /// Builds the image once; it is kept in the target directory.
-fn image(suite: &str) -> Result<PathBuf> {
+pub fn image(suite: &str) -> Result<PathBuf> {
     let cache = muster_binary()?.ancestors().nth(2).context("no target directory")?.join("system-image").join(suite);
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/system-image");
     let built = run(script, &[suite, &cache.to_string_lossy()], Stdio::null(), 3 * LIMIT)?;

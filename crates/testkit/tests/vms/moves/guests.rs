@@ -130,7 +130,9 @@ fn a_whole_system_without_an_agent_moves() -> Result<()> {
         let all = wait_until(PATIENCE, "it prints on", || {
             Some(letters()?).filter(|it| it.len() > moved_at + 3).context("no letters")
         })?;
-        ensure!(all.chars().zip(('a'..='z').cycle()).all(|(printed, next)| printed == next), "it has printed {all}");
+        // The first letter can share its line with the firmware's last words.
+        let expected = ('a'..='z').cycle().skip(usize::from(all.starts_with('b')));
+        ensure!(all.chars().zip(expected).all(|(printed, next)| printed == next), "it has printed {all}");
         Ok(())
     })
 }

@@ -5,6 +5,7 @@ mod guests;
 mod refusals;
 mod reports;
 mod story;
+mod systems;
 
 use anyhow::{Context, Result, ensure};
 use testkit::{Cluster, Folder, Shell, guest_image, wait_until};
