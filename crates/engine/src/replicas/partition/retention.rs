@@ -71,9 +71,10 @@ impl Replicas {
             let Some(config) = self.metadata.partition_config(*group) else { continue };
             let retention = self.partitions.retention.due(*group, Retention::of(&config), now.mono);
             let retention = Retention { ms: retention.ms.filter(|_| self.clocks.confirms(now)), ..retention };
-            let start = first_retained(entry, &retention, now.wall, self.archive.files(*group));
+            let age = Age::for_deletion(now.wall);
+            let start = first_retained(entry, &retention, age, self.archive.files(*group));
             due.extend(start.map(|start| (*group, start)));
-            undated.extend(needs_date(entry, &retention, now.wall, self.archive.files(*group)).then_some(*group));
+            undated.extend(needs_date(entry, &retention, age, self.archive.files(*group)).then_some(*group));
         }
         if self.metadata.cluster_version >= ClusterVersion::V4 {
             for group in undated {
@@ -185,19 +186,42 @@ fn span_time(metadata: &Metadata, group: GroupId) -> Option<u64> {
     retention.ms.into_iter().chain(lag).chain(local).min().map(|ms| retention.segment_ms.min(ms / 8))
 }
 
+/// How the age of records is judged.
+#[derive(Clone, Copy)]
+pub(super) struct Age {
+    wall: Wall,
+    /// A later timestamp counts as none.
+    timestamp_max: i64,
+}
+
+impl Age {
+    fn for_deletion(wall: Wall) -> Age {
+        Age { wall, timestamp_max: i64::MAX }
+    }
+
+    /// Uploaded records stay readable, so a timestamp in the future need not keep them on the disks.
+    pub fn for_offload(wall: Wall) -> Age {
+        Age { wall, timestamp_max: wall.0 }
+    }
+
+    fn is_unknown(self, span: &Span) -> bool {
+        !(0..=self.timestamp_max).contains(&span.max_timestamp)
+    }
+}
+
 /// Whether records without a timestamp have come since the partition was last dated, an eighth of the retention ago or more.
 pub(super) fn needs_date(
     entry: &PartitionReplica,
     retention: &Retention,
-    wall: Wall,
+    age: Age,
     files: &[archive::ArchiveFile],
 ) -> bool {
     let Some(ms) = retention.ms else { return false };
     let partition = &entry.state;
     let last = partition.dates().last_key_value();
     let dated_below = last.map_or(partition.local_start_offset(), |(offset, _)| *offset);
-    let is_undated = |span: Span| span.max_timestamp < 0 && span.next_offset > span.base_offset.max(dated_below);
-    last.is_none_or(|(_, time)| time.abs_diff(wall.0) >= ms / 8)
+    let is_undated = |span: Span| age.is_unknown(&span) && span.next_offset > span.base_offset.max(dated_below);
+    last.is_none_or(|(_, time)| time.abs_diff(age.wall.0) >= ms / 8)
         && files.iter().map(Span::of).chain(entry.spans.iter().copied()).any(is_undated)
 }
 
@@ -205,7 +229,7 @@ pub(super) fn needs_date(
 pub(super) fn first_retained(
     entry: &PartitionReplica,
     retention: &Retention,
-    wall: Wall,
+    age: Age,
     files: &[archive::ArchiveFile],
 ) -> Option<i64> {
     let partition = &entry.state;
@@ -213,12 +237,12 @@ pub(super) fn first_retained(
     let spans = || entry.stored(files).filter(|span| span.next_offset > start);
     let mut bytes: u64 = spans().map(|span| span.bytes).sum();
     let mut retained = None;
-    let is_old = |time: i64| retention.ms.is_some_and(|ms| time.saturating_add_unsigned(ms) < wall.0);
+    let is_old = |time: i64| retention.ms.is_some_and(|ms| time.saturating_add_unsigned(ms) < age.wall.0);
     let old_below =
         partition.dates().iter().take_while(|(_, time)| is_old(**time)).last().map_or(0, |(offset, _)| *offset);
     for span in spans() {
         // Records without a timestamp go by the partition's dates, or with the next ones.
-        let ageless = span.max_timestamp < 0;
+        let ageless = age.is_unknown(&span);
         if ageless && old_below > span.base_offset {
             retained = Some(old_below.min(span.next_offset));
         }
@@ -259,16 +283,31 @@ mod tests {
         let retention = Retention { ms: Some(800), ..Retention::of(&[]) };
         // The last date is of a clock that was behind.
         for (offset, time) in [(0, 1_000), (1, 1_100), (2, 0)] {
-            assert!(!needs_date(&entry, &retention, Wall(time), &[]));
+            assert!(!needs_date(&entry, &retention, Age::for_deletion(Wall(time)), &[]));
             write(&mut entry, 7, offset);
             entry.spans.add(1, Span::of_batch(offset.into(), offset.into(), -1, 100));
-            assert!(needs_date(&entry, &retention, Wall(time), &[]));
+            assert!(needs_date(&entry, &retention, Age::for_deletion(Wall(time)), &[]));
             let partition = &mut entry.state;
             partition.apply(9, 1, EntryKind::Command, &PartitionCommand::Date(time).encode()).expect("known");
             *partition = Partition::restore(partition.snapshot(), 0);
         }
-        let retained = [1_800, 1_801, 1_901].map(|time| first_retained(&entry, &retention, Wall(time), &[]));
+        let retained =
+            [1_800, 1_801, 1_901].map(|time| first_retained(&entry, &retention, Age::for_deletion(Wall(time)), &[]));
         assert_eq!(retained, [None, Some(1), Some(3)]);
+    }
+
+    /// Kafka kept such records on its disks (KAFKA-20609).
+    #[test]
+    fn a_timestamp_in_the_future_holds_back_deletions_but_no_offload() {
+        let mut entry = PartitionReplica::new(0, Spans::default());
+        let retention = Retention { ms: Some(800), ..Retention::of(&[]) };
+        write(&mut entry, 7, 0);
+        entry.spans.add(1, Span::of_batch(0, 0, 1_000_000, 100));
+        let ages = |time| [Age::for_deletion(Wall(time)), Age::for_offload(Wall(time))];
+        assert_eq!(ages(1_000).map(|age| needs_date(&entry, &retention, age, &[])), [false, true]);
+        entry.state.apply(9, 1, EntryKind::Command, &PartitionCommand::Date(1_000).encode()).expect("known");
+        let retained = |time| ages(time).map(|age| first_retained(&entry, &retention, age, &[]));
+        assert_eq!([retained(1_800), retained(1_801)], [[None, None], [None, Some(1)]]);
     }
 
     #[test]

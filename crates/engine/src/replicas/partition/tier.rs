@@ -7,7 +7,7 @@ use stream::PartitionCommand;
 use stream::tier::{TierCommand, TierRequest, TierStatus};
 use stream::topic::{Retention, Tiering};
 
-use super::retention::{first_retained, needs_date};
+use super::retention::{Age, first_retained, needs_date};
 use crate::errors::{error, too_many_writes};
 use crate::origin::Origin;
 use crate::replicas::Replicas;
@@ -33,11 +33,12 @@ impl Replicas {
         };
         let local = Retention { ms: local.ms.filter(|_| self.clocks.confirms(now)), ..local };
         let files = self.archive.files(group);
-        let start = first_retained(replica, &local, now.wall, files).map(|start| tier.uploaded_of(start));
+        let age = Age::for_offload(now.wall);
+        let start = first_retained(replica, &local, age, files).map(|start| tier.uploaded_of(start));
         let offload = start
             .filter(|start| *start > replica.start_offset())
             .map(|start| TierCommand::Offload(start, self.metadata.applied));
-        let date = needs_date(replica, &local, now.wall, files).then_some(PartitionCommand::Date(now.wall.0));
+        let date = needs_date(replica, &local, age, files).then_some(PartitionCommand::Date(now.wall.0));
         Some(offload.map(PartitionCommand::Tier).into_iter().chain(date).collect())
     }
 
