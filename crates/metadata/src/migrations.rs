@@ -162,9 +162,17 @@ impl Metadata {
 
     /// What a drain of `node` does with each VM that should run there. The guests that move are added to `hosts`.
     pub fn drain_plan(&self, node: NodeId, hosts: &mut [Host]) -> Vec<(&VmRecord, DrainFate)> {
+        let is_draining = self.nodes.get(&node).is_some_and(|it| it.lifecycle.hands_over());
         let mut plan = Vec::new();
         for vm in self.vms.values().filter(|vm| vm.reporting_node() == Some(node) && vm.desired == VmDesired::Running) {
-            let fate = self.drain_fate(vm, node, hosts);
+            let fate = if is_draining {
+                self.drain_fate(vm, node, hosts)
+            } else {
+                // The drain will begin like this, and failures would steer the guest to another target.
+                let mut fresh = vm.clone();
+                let _ = migration::forget_failures(&mut fresh);
+                self.drain_fate(&fresh, node, hosts)
+            };
             if let DrainFate::Moves(target) = fate {
                 hosts.iter_mut().filter(|host| host.node == target).for_each(|host| host.add(&vm.name, &vm.spec));
             }
@@ -177,14 +185,13 @@ impl Metadata {
         if let Some(target) = vm.moving_to() {
             return DrainFate::Moving(target);
         }
-        let is_draining = self.nodes.get(&node).is_some_and(|it| it.lifecycle.hands_over());
         let reason = match vm.migration() {
             _ if self.cluster_version < ClusterVersion::V5 => "live migration needs cluster version 5".into(),
             _ if self.cluster_setting(DRAIN_LIVE) == Some(false) => format!("{DRAIN_LIVE} is false"),
             _ if hosts.iter().any(|host| host.node == node && !host.reachable) => "its node does not answer".into(),
             _ if self.app_of(vm.id).is_some_and(|(_, replica)| replica.retired) => "its app has retired it".into(),
             Some(Migration { stage: Stage::Aborted { reason }, failed_on, .. })
-                if is_draining && failed_on.len() >= DRAIN_ATTEMPTS_MAX =>
+                if failed_on.len() >= DRAIN_ATTEMPTS_MAX =>
             {
                 format!("{DRAIN_ATTEMPTS_MAX} moves have failed, the last because {reason}")
             }

@@ -449,6 +449,16 @@ fn a_drain_waits_for_a_busy_volume() {
 }
 
 #[test]
+fn a_drain_follows_its_plan_after_a_failed_move() {
+    let mut cluster = Cluster::with_vm(plain());
+    let id = cluster.begin(TARGET);
+    cluster.apply(cluster.said(TARGET, id, failed()));
+    let planned = cluster.drain_plan();
+    cluster.apply(Command::DrainNode { node: SOURCE, drain: true });
+    assert_eq!([planned, cluster.drain_plan()], [[DrainFate::Moves(TARGET)], [DrainFate::Moves(TARGET)]]);
+}
+
+#[test]
 fn a_drain_tries_other_targets_and_then_gives_up() {
     let mut cluster = Cluster::with_vm(plain());
     let drain = |drain| Command::DrainNode { node: SOURCE, drain };
