@@ -35,7 +35,7 @@ fn updates_and_drains_lose_no_request() {
                 shell.run("muster app deploy web -e V=two --wait")?;
                 let failed = shell.run("! muster app deploy web -e V=broken --wait")?;
                 ensure!(failed.contains("| no database") && failed.contains("rolled back to revision 2"), "{failed}");
-                shell.run("muster app wait web")?;
+                shell.soon_says(&format!("{READY_REPLICAS} | wc -l"), "2")?;
                 let before = shell.run(READY_REPLICAS)?;
                 shell.run(DRAIN)?;
                 let moved = shell.run(READY_REPLICAS)?;
