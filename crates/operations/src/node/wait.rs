@@ -1,6 +1,6 @@
 //! `node.wait`: follows a node that drains or leaves.
 
-use base::NodeId;
+use base::{NodeId, StartId};
 use compute::migration::{DRAIN_ATTEMPTS_MAX, Migration, Stage};
 use compute::{VmDesired, VmPhase, VmRecord};
 use metadata::{Metadata, NodeLifecycle};
@@ -41,15 +41,35 @@ pub(super) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: Input) -> Result<Typed<Progress>, OpError> {
-    let node = find_going(&*latest(&call).await?, &input.node)?;
+    let metadata = latest(&call).await?;
+    let node = find_going(&metadata, &input.node)?;
+    let guests = Vec::from_iter(metadata.vms.values().filter(|vm| vm.is_on(node)).map(VmRecord::start_id));
     let look = move |metadata: &Metadata, asked: &[NodeAnswer], relays| match look(metadata, asked, node)? {
         State::Done(_) if relays > 0 => Ok(State::Moving(format!(
             "{} still carries connections of guests that have left it",
             metadata.member_name(node)
         ))),
+        State::Done(state) => Ok(State::Done(state + &restarted(metadata, node, &guests))),
         state => Ok(state),
     };
     Ok(moves::follow_with_relays(call, input.timeout_s, Some(node), look))
+}
+
+/// Names those of `guests` that were meant to move live, and have left `node` by a restart.
+fn restarted(metadata: &Metadata, node: NodeId, guests: &[StartId]) -> String {
+    String::from_iter(guests.iter().filter_map(|guest| {
+        let vm = metadata.vms.get(&guest.vm).filter(|vm| vm.desired == VmDesired::Running && !vm.is_on(node))?;
+        let reason = given_up(vm.last_migration().filter(|it| it.guest == *guest)?)?;
+        Some(format!("; VM {} restarts, because it could not move live: {reason}", vm.name))
+    }))
+}
+
+/// The reason of the last failure, if a drain has used up its attempts.
+fn given_up(migration: &Migration) -> Option<&str> {
+    match &migration.stage {
+        Stage::Aborted { reason } if migration.failed_on.len() >= DRAIN_ATTEMPTS_MAX => Some(reason),
+        _ => None,
+    }
 }
 
 fn look(metadata: &Metadata, asked: &[NodeAnswer], node: NodeId) -> Result<State, OpError> {
@@ -104,14 +124,12 @@ fn volumes(metadata: &Metadata, node: NodeId, name: &str) -> State {
         let failure = volume.failure.as_ref().filter(|failure| Some(failure.task) > volume.succeeded)?;
         Some(format!("; volume {} stays: {}", volume.name, failure.reason))
     });
-    let given_up = metadata.vms.values().filter(|vm| vm.is_on(node)).filter_map(|vm| match vm.migration()? {
-        Migration { stage: Stage::Aborted { reason }, failed_on, .. } if failed_on.len() >= DRAIN_ATTEMPTS_MAX => {
-            Some(format!("; VM {} stays: {reason} (`--move-volumes` moves it with a restart)", vm.name))
-        }
-        _ => None,
+    let staying = metadata.vms.values().filter(|vm| vm.is_on(node)).filter_map(|vm| {
+        let reason = given_up(vm.migration()?)?;
+        Some(format!("; VM {} stays: {reason} (`--move-volumes` moves it with a restart)", vm.name))
     });
     match replicas.count() + local.count() {
-        0 => State::Done(format!("{name} is drained{}", String::from_iter(failures.chain(given_up)))),
+        0 => State::Done(format!("{name} is drained{}", String::from_iter(failures.chain(staying)))),
         left => State::Moving(format!("{name} still hands over {}", count(left, "volume"))),
     }
 }

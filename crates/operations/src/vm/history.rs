@@ -49,11 +49,31 @@ struct Change {
     vm_id: u64,
 }
 
+/// An event of a live move.
+#[derive(Deserialize)]
+struct Move {
+    sequence: u64,
+    time_ms: i64,
+    event: String,
+    source: String,
+    target: String,
+    reason: Option<String>,
+    vm_id: u64,
+}
+
+impl From<Move> for Change {
+    fn from(Move { sequence, time_ms, event, source, target, reason, vm_id }: Move) -> Change {
+        let reason = format!("from {source} to {target}{}", reason.map(|it| format!(": {it}")).unwrap_or_default());
+        let node_name = Some(if event == "vm.moved" { target } else { source });
+        Change { sequence, time_ms, event, phase: "Running".into(), node_name, reason, vm_id }
+    }
+}
+
 pub(crate) fn operation() -> Operation<Ports> {
     let route = (Method::Get, "/v1/vms/{name}/history");
     Operation::new("vm.history", "Show what happened to a virtual machine", route, run)
         .docs(
-            "Shows its changes of phase and health, newest first, as far as the topic `muster.events` still has them.",
+            "Shows its moves and its changes of phase and health, newest first, as far as the topic `muster.events` still has them.",
         )
         .examples(&[Example {
             command: "muster vm history web",
@@ -88,11 +108,18 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let id = vm.map(|vm| vm.id.0).or(changes.first().map(|newest| newest.vm_id));
     let id = id.ok_or_else(|| crate::vm_lookup::missing(&metadata, &input.name))?;
     changes.retain(|change| change.vm_id == id);
+    // The end of a guest aborts its move, and is published first.
+    for place in (1..changes.len()).rev() {
+        if changes[place - 1].event == "vm.move_aborted" {
+            changes[place - 1].phase = changes[place].phase.clone();
+        }
+    }
     Ok(Output { changes, more: page.remaining.values().any(|offsets| !offsets.is_empty()) })
 }
 
 fn decode(Match { record, .. }: Match) -> Option<Change> {
-    serde_json::from_slice(&record.encoding.decode("value", record.value?).ok()?).ok()
+    let json = record.encoding.decode("value", record.value?).ok()?;
+    serde_json::from_slice(&json).or_else(|_| serde_json::from_slice::<Move>(&json).map(Change::from)).ok()
 }
 
 fn text(output: Output) -> String {

@@ -1,9 +1,9 @@
 //! `vm.move`: moves a running guest to another node, or cancels that.
 
 use base::{ClusterVersion, Millis, NodeId};
-use compute::VmRecord;
 use compute::migration::Stage;
-use metadata::{Command, Metadata, MoveChange, MoveObstacle};
+use compute::{VmDesired, VmPhase, VmRecord};
+use metadata::{Command, Metadata, MoveChange, MoveObstacle, NodeLifecycle};
 use ports::{Ports, node_name};
 use rpc::{Call, Example, FollowUp, Idempotency, Method, OpError, Operation, Permission, human};
 use schemars::JsonSchema;
@@ -149,19 +149,26 @@ async fn choose_target(call: &Call<Ports>, vm: &VmRecord, wanted: Option<NodeId>
             Ok(target) => return Ok(target),
             Err(MoveObstacle::Passing(_)) if now < patience => call.clock.sleep_until(now.plus(LOOK_PAUSE)).await,
             Err(MoveObstacle::Passing(why)) => return Err(cannot(&why).hint("try again when that has ended")),
-            Err(MoveObstacle::Lasting(why)) => return Err(cannot(&why).hint(remedy(vm))),
+            Err(MoveObstacle::Lasting(why)) => return Err(cannot(&why).hint(remedy(&metadata, vm))),
         }
     }
 }
 
-fn remedy(vm: &VmRecord) -> String {
+fn remedy(metadata: &Metadata, vm: &VmRecord) -> String {
     let name = &vm.name;
+    let has_ended = vm.desired != VmDesired::Running || matches!(vm.phase, VmPhase::Stopped | VmPhase::Failed);
     match vm.immobility() {
-        Some(_) if vm.phase == compute::VmPhase::Running && vm.spec.node.is_none() && vm.mobility().is_none() => {
-            format!("a guest can move after `muster vm restart {name}`")
+        Some(_) if has_ended => format!("`muster vm start {name}` starts it"),
+        Some(_) if vm.phase != VmPhase::Running => format!("`muster vm wait {name}` waits until it runs"),
+        Some(_) if vm.spec.node.is_some() => {
+            format!("`muster vm update {name} --unset node` restarts it without the pin")
         }
+        Some(_) if vm.mobility().is_none() => format!("a guest can move after `muster vm restart {name}`"),
         Some(_) => format!("`muster vm inspect {name}` shows its state and settings"),
-        None => "`muster node list` shows the nodes, and `muster node resume` ends a drain".into(),
+        None if metadata.nodes.values().any(|node| node.lifecycle == NodeLifecycle::Draining) => {
+            "`muster node list` shows the nodes, and `muster node resume` ends a drain".into()
+        }
+        None => "`muster node list` shows the nodes".into(),
     }
 }
 

@@ -55,7 +55,8 @@ fn a_connection_outlasts_moves_there_and_back() {
             shell.says("muster vm move $(replica name) --wait", &format!("has moved from {} to", source.trim()))?;
             client.ensure_connected()?;
         }
-        Ok(())
+        let moves = "muster vm history $(replica name) -o json | jq -c '[.changes[:4][].event]'";
+        shell.soon_says(moves, r#"["vm.moved","vm.moving","vm.moved","vm.moving"]"#)
     });
 }
 

@@ -31,9 +31,15 @@ fn a_change_in_the_middle_ends_the_move() -> Result<()> {
             ensure_undisturbed(&cluster, witness)?;
         }
 
-        // A guest that is stopped or deleted writes out its disks first.
+        // A guest that is stopped or deleted writes out its disks first. The end of its move does not hide its phase.
+        let shell = shell.with(
+            r#"aborted_in() { muster vm history web -o json | jq -r 'first(.changes[] | select(.event == "vm.move_aborted")).phase'; }"#,
+        );
         for (change, back) in [
-            ("muster vm stop web; muster vm wait web --until stopped", "muster vm start web; muster vm wait web"),
+            (
+                "muster vm stop web; muster vm wait web --until stopped",
+                "test $(aborted_in) = Stopping; muster vm start web; muster vm wait web",
+            ),
             (
                 "muster vm delete web; muster vm wait web --until gone",
                 "muster vm create web --image box -v data:/data --wait -- sleep 999",
@@ -102,6 +108,12 @@ fn a_target_without_room_or_the_port_is_refused() -> Result<()> {
         let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
         shell.run(&format!("muster vm create server --publish 127.0.0.1:{port}:7 --wait -- nc -ll -p 7 -e cat"))?;
         shell.fails("muster vm move server --wait", "the port is in use on this host")?;
-        shell.says(&format!("echo ping | timeout 20 busybox nc -w 2 127.0.0.1 {port} || true"), "ping")
+        shell.says(&format!("echo ping | timeout 20 busybox nc -w 2 127.0.0.1 {port} || true"), "ping")?;
+        shell.run("muster vm stop web; muster vm wait web --until stopped")?;
+        shell.fails("muster vm move web", "muster vm start web")?;
+        shell.says(
+            "muster node drain $(muster vm inspect server -o json | jq -r .node) --wait",
+            "VM server restarts, because it could not move live",
+        )
     })
 }
