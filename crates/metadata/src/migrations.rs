@@ -168,7 +168,7 @@ impl Metadata {
             let fate = if is_draining {
                 self.drain_fate(vm, node, hosts)
             } else {
-                // The drain will begin like this, and failures would steer the guest to another target.
+                // A drain forgets earlier failures when it begins, so its plan does too.
                 let mut fresh = vm.clone();
                 let _ = migration::forget_failures(&mut fresh);
                 self.drain_fate(&fresh, node, hosts)
