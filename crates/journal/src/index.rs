@@ -163,6 +163,8 @@ impl Log {
             self.start += 1;
         }
         self.start = self.start.max(first);
+        // Otherwise each log would keep the memory of its longest burst.
+        self.places.shrink_to(2 * self.places.len());
         if self.places.is_empty() {
             self.terms = TermRuns::default();
         } else {
@@ -215,6 +217,13 @@ mod tests {
         assert_eq!((log.first(), log.next(), log.terms().to_vec()), (5, 6, vec![(5, 2)]));
         log.trim(9);
         assert_eq!((log.first(), log.next(), log.oldest_segment(), log.bytes()), (9, 9, None, 0));
+    }
+
+    #[test]
+    fn trimming_returns_the_memory() {
+        let mut log = log(&Vec::from_iter((2..10_000).map(|index| (index, 1))));
+        log.trim(9_990);
+        assert!(log.places.capacity() < 100);
     }
 
     #[test]
