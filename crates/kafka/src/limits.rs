@@ -23,6 +23,12 @@ pub const KAFKA_LOGGED_REFUSALS_MAX: usize = 200;
 pub const KAFKA_CONNECTION_OWN_BYTES: usize = 16 << 10;
 /// While that memory is short, a client in the middle of a request or response must move this many bytes per second.
 pub const KAFKA_PROGRESS_BYTES_MIN: usize = 64 << 10;
+/// Memory that the responses to fetches usually share. One gets ...
+pub const FETCHES_USUAL_BYTES: usize = 16 << 20;
+/// ... this part of what the others leave, ...
+pub const FETCH_SHARE: usize = 4;
+/// ... but at least this much, and room for its topics' largest batch besides.
+pub const FETCH_SHARE_BYTES_MIN: usize = 1 << 20;
 /// Reads of the disk that one fetch has under way.
 pub const FETCH_READS_MAX: usize = 16;
 /// Rates of clients that a node measures separately. Further clients share a quota.

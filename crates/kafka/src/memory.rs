@@ -77,6 +77,11 @@ impl Lease {
         self.ledger.lock().room(self.host)
     }
 
+    /// What all leases of its pool hold.
+    pub(crate) fn pool_used(&self) -> usize {
+        self.ledger.lock().used
+    }
+
     /// Makes it `bytes` large, if there is room.
     pub(crate) fn try_resize(&mut self, bytes: usize) -> bool {
         let (mut ledger, more) = (self.ledger.lock(), bytes.saturating_sub(self.bytes));

@@ -3,6 +3,7 @@
 
 mod access;
 mod admin;
+mod backlog;
 mod common;
 mod configs;
 mod deletion;

@@ -1,5 +1,6 @@
 //! Fetch (key 1): records from an offset on, waiting for them if there are too few.
 
+mod budget;
 mod racks;
 pub(crate) mod read_ahead;
 pub(crate) mod sessions;
@@ -26,15 +27,15 @@ use kafka_protocol::messages::{BrokerId, FetchRequest, ProducerId};
 use metadata::QuotaKind;
 use stream::topic::WriteRules;
 use stream::{AbortedTransaction, BatchHeader, FetchPlan, Isolation, Seek};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use tracing::error;
 
+use self::budget::Budget;
 use self::racks::Served;
 use crate::call::Call;
 use crate::client::{Client, ConnectionState};
 use crate::dispatch::{Context, Outcome};
 use crate::limits::FETCH_READS_MAX;
-use crate::memory::Lease;
 use crate::topics::{TopicRef, View, partition_of};
 use crate::{PartitionReader, errors, read_tier};
 
@@ -44,10 +45,6 @@ const TOPIC_IDS_SINCE: i16 = 13;
 const LEADERS_SINCE: i16 = 12;
 const ENDPOINTS_SINCE: i16 = 16;
 const READ_COMMITTED: i8 = 1;
-/// A response takes at most this part of the memory that is left for its host.
-const MEMORY_SHARE: usize = 2;
-/// After waiting so long for memory, a fetch is answered without records.
-const MEMORY_WAIT: Duration = Duration::from_secs(5);
 /// A fetch waits so long for the store, and then returns the other partitions (Kafka's `remote.fetch.max.wait.ms`).
 const TIER_WAIT: Duration = Duration::from_millis(500);
 /// One fetch reads at most so much from the store.
@@ -92,6 +89,11 @@ fn bytes_max(request: &FetchRequest) -> usize {
     usize::try_from(request.max_bytes).unwrap_or(0).min(FETCH_BYTES_MAX)
 }
 
+/// The records that the client waits for, in bytes.
+fn bytes_min(request: &FetchRequest) -> usize {
+    usize::try_from(request.min_bytes).unwrap_or(0).min(bytes_max(request))
+}
+
 pub(crate) async fn answer(call: Arc<Call>, context: Context, client: Client, mut request: FetchRequest) -> Outcome {
     let (by_id, connection) = (context.version >= TOPIC_IDS_SINCE, &client.connection);
     let session = connection.sessions.lock().expand(&mut request, by_id, call.sessions.lease(connection.host));
@@ -110,7 +112,8 @@ pub(crate) async fn answer(call: Arc<Call>, context: Context, client: Client, mu
     if delay.is_none() {
         wait(&asked, &request).await;
         let per_second = meter.as_ref().and_then(|meter| usize::try_from(meter.rate).ok());
-        budget = reserve(&mut lease, &asked, bytes_max(&request).min(per_second.unwrap_or(usize::MAX))).await;
+        let bytes = bytes_min(&request)..=bytes_max(&request).min(per_second.unwrap_or(usize::MAX));
+        budget = Budget::reserve(&mut lease, &asked, bytes).await;
     }
     // Rights may have been revoked during the wait.
     if call.broker.metadata().applied != applied {
@@ -119,7 +122,12 @@ pub(crate) async fn answer(call: Arc<Call>, context: Context, client: Client, mu
             Err(reason) => return Outcome::Close(reason.to_string()),
         }
     }
-    let fetched = read(&call, connection, &asked, budget).await;
+    // The partitions of a session take turns anyway.
+    let rotation = budget.filter(|_| session == 0).and_then(|budget| budget.rotation(asked.len())).unwrap_or_default();
+    rotation.apply(&mut asked);
+    let mut fetched = read(&call, connection, &asked, budget.map(|budget| budget.bytes)).await;
+    rotation.undo(&mut asked);
+    rotation.undo(&mut fetched);
     if let Some(meter) = meter {
         meter.charge(fetched.iter().flat_map(|fetched| &fetched.result).map(|batches| size(batches) as u64).sum());
     }
@@ -144,20 +152,6 @@ fn withhold(view: &View, request: &FetchRequest, version: i16, asked: &mut [Requ
             one.source = Err((None, error));
         }
     }
-}
-
-/// How many bytes of records there is memory for; `None` if not even for one batch, or if there are no records.
-async fn reserve(lease: &mut Lease, asked: &[RequestedPartition], bytes_max: usize) -> Option<usize> {
-    let (mut wanted, mut one_batch) = (0_usize, None);
-    for one in asked {
-        if let Some(first @ 1..) = one.available(1) {
-            wanted = wanted.saturating_add(usize::try_from(one.partition.partition_max_bytes).unwrap_or(0));
-            // The size of an archived batch is not known before it is read.
-            one_batch = one_batch.max(Some(first.max(one.batch_bytes_max)));
-        }
-    }
-    let budget = wanted.min(bytes_max).min(lease.room() / MEMORY_SHARE);
-    timeout(MEMORY_WAIT, lease.resize(budget.max(one_batch?))).await.ok().map(|()| budget)
 }
 
 /// Of each partition's records, the response has only the first batch: [`splice`] puts all in.
@@ -273,6 +267,11 @@ impl RequestedPartition {
         }
     }
 
+    /// Whether its next batch has to come from the disk.
+    fn is_behind(&self) -> bool {
+        self.source.as_ref().is_ok_and(|(_, reader)| matches!(self.plan(reader, 0, true), FetchPlan::ReadLog { .. }))
+    }
+
     /// Bytes at hand, up to `enough`; `None` if the partition has something to say other than records.
     fn available(&self, enough: usize) -> Option<usize> {
         let (_, reader) = self.source.as_ref().ok()?;
@@ -290,7 +289,7 @@ impl RequestedPartition {
 /// Waits until there is as much as the client wants at least, an error to tell, or the time is up.
 async fn wait(asked: &[RequestedPartition], request: &FetchRequest) {
     let wait = u64::try_from(request.max_wait_ms).unwrap_or(0).min(FETCH_WAIT_MAX.0);
-    let enough = usize::try_from(request.min_bytes).unwrap_or(0).min(bytes_max(request));
+    let enough = bytes_min(request);
     let deadline = Instant::now() + Duration::from_millis(wait);
     let is_ready = || {
         let add = |sum: usize, one: &RequestedPartition| {
@@ -330,6 +329,7 @@ async fn read(
     let mut planned = Vec::with_capacity(asked.len());
     let mut reads = Vec::new();
     let tier_until = Instant::now() + TIER_WAIT;
+    let mut are_few_behind = None;
     for one in asked {
         let is_cold =
             one.source.as_ref().is_ok_and(|(_, reader)| reader.read().is_offloaded(one.partition.fetch_offset));
@@ -355,15 +355,19 @@ async fn read(
             (Ok(FetchPlan::Tail(batches)), _) => Some(Ok(batches)),
             (Ok(FetchPlan::Wait), _) => Some(Ok(Vec::new())),
             (Ok(plan), Ok((group, reader))) => {
+                let reads_ahead = *are_few_behind.get_or_insert_with(|| {
+                    asked.iter().filter(|one| one.is_behind()).nth(read_ahead::PARTITIONS_MAX).is_none()
+                });
                 reads.push(async move {
                     if let FetchPlan::ReadTier { offset, bytes_max } = plan {
                         let read = read_tier(&*call.broker, *group, reader, Seek::Offset(offset), bytes_max);
                         return one.fetch_from_tier(read, tier_until, log_start_offset..high_watermark).await;
                     }
-                    one.fetched(
-                        read_on(call, connection, one, *group, reader, plan).await,
-                        log_start_offset..high_watermark,
-                    )
+                    let batches = match reads_ahead {
+                        true => read_on(call, connection, one, *group, reader, plan).await,
+                        false => carry_out(call, *group, reader, plan).await,
+                    };
+                    one.fetched(batches, log_start_offset..high_watermark)
                 });
                 None
             }

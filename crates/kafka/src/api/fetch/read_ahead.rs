@@ -16,8 +16,8 @@ use tokio::time::timeout;
 
 use crate::memory::Lease;
 
-/// For each connection. The reads of more partitions than this overlap anyway.
-const PARTITIONS_MAX: usize = 8;
+/// For each connection. A consumer that is behind on more partitions gets no read-ahead, because their reads overlap anyway.
+pub(super) const PARTITIONS_MAX: usize = 8;
 /// A partition is read ahead by so many fetches, ...
 const FETCHES: usize = 3;
 /// ... and no further read begins beyond so many bytes.
