@@ -19,24 +19,34 @@ pub(crate) fn use_built_in_name_services() {
     }
 }
 
-// SAFETY: these are the signatures in `mimalloc.h`. The functions take any number as an option.
+// SAFETY: these are the signatures in `mimalloc.h`. The functions take any numbers.
 unsafe extern "C" {
     safe fn mi_option_set_default(option: c_int, value: c_long);
     #[cfg(test)]
     safe fn mi_option_get(option: c_int) -> c_long;
+    #[cfg(all(test, target_arch = "x86_64", target_env = "gnu"))]
+    safe fn mi_good_size(bytes: usize) -> usize;
 }
 
 /// `mi_option_purge_delay`, which the Rust bindings lack.
 const PURGE_DELAY: c_int = 15;
 
-/// The allocator keeps free memory for a second, which adds 30 to 40 MiB to a node under full load.
+/// The allocator keeps free memory for a second, which adds 30 to 40 MiB to a node under full load. A much shorter time than this
+/// one doubles the page faults.
 pub(crate) fn return_free_memory_sooner() {
-    mi_option_set_default(PURGE_DELAY, 50);
+    mi_option_set_default(PURGE_DELAY, 200);
 }
 
 #[test]
 fn the_option_is_the_one_with_a_default_of_a_second() {
     assert_eq!(mi_option_get(PURGE_DELAY), 1_000);
     return_free_memory_sooner();
-    assert_eq!(mi_option_get(PURGE_DELAY), 50);
+    assert_eq!(mi_option_get(PURGE_DELAY), 200);
+}
+
+/// With the default pages, this buffer would be rounded up to a size class of 40 KiB.
+#[test]
+#[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
+fn the_allocator_is_built_with_the_settings_in_cargos_config() {
+    assert_eq!(mi_good_size(33 << 10), 36 << 10);
 }
