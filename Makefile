@@ -161,6 +161,12 @@ stock-clients:
 	@scripts/setup --tests
 	@scripts/stock-clients $(STOCK_CLIENTS)
 
+# The load on many partitions, for benchmarks and soak tests.
+.PHONY: flow
+flow:
+	@scripts/setup --tests
+	go build -C crates/testkit/clients/go -buildvcs=false -o $(STOCK_CLIENTS)/flow ./flow
+
 ## make console   build the web console into console/dist, which is committed and becomes part of the binary
 CONSOLE := scripts/console $(TARGET_DIR)/console
 .PHONY: console check-console console-tools
@@ -289,7 +295,7 @@ bench: setup
 SOAK ?=
 .PHONY: soak-consensus
 soak-consensus:
-	@scripts/setup --tests
+	@$(MAKE) --no-print-directory flow || echo "the scenario busy needs a current Go, and will fail; the others do not need it"
 	$(BUILD_DIST)
 	MUSTER_BIN=$(DIST) $(CARGO) run --release -p testkit --example soak -- $(SOAK)
 
@@ -362,8 +368,7 @@ bench-consensus: setup
 ## make bench-kafka   compare muster with Apache Kafka and a minimal broker; KAFKA=short, or parts: KAFKA="3 16k rounds=1"
 KAFKA_JARS := $(STOCK_CLIENTS)/java
 .PHONY: bench-kafka
-bench-kafka: stock-clients
-	go build -C crates/testkit/clients/go -buildvcs=false -o $(STOCK_CLIENTS)/flow ./flow
+bench-kafka: stock-clients flow
 	$(BUILD_DIST)
 	MUSTER_BIN=$(DIST) $(CARGO) run --release -p testkit --example kafka -- $(KAFKA_JARS) $(KAFKA)
 

@@ -58,6 +58,6 @@ pub use scratch::keep_scratch_in_memory;
 pub use shell::Shell;
 pub use small_disk::SmallDisk;
 pub use trickle::{Trickle, Trickled};
-pub use usage::{anonymous_mib, cpu_time, resident_mib, written_bytes};
+pub use usage::{anonymous_mib, cpu_time, peak_mib, reset_peak_memory, resident_mib, written_bytes};
 pub use vm_processes::VmProcess;
 pub use wait::{holds_for, wait_until};

@@ -34,6 +34,22 @@ pub fn anonymous_mib(pid: u32) -> u64 {
     mebibytes(pid, "RssAnon:")
 }
 
+/// The most memory that a process has had since its start or [`reset_peak_memory`].
+///
+/// # Errors
+/// If it has ended.
+pub fn peak_mib(pid: u32) -> anyhow::Result<u64> {
+    Some(mebibytes(pid, "VmHWM:")).filter(|mib| *mib > 0).context("a node has ended")
+}
+
+/// Lets [`peak_mib`] begin again.
+///
+/// # Errors
+/// If the process has ended.
+pub fn reset_peak_memory(pid: u32) -> anyhow::Result<()> {
+    std::fs::write(format!("/proc/{pid}/clear_refs"), "5").context("cannot reset a node's peak memory")
+}
+
 fn mebibytes(pid: u32, field: &str) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix(field)).unwrap_or_default();

@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use anyhow::Context;
 use testkit::{Cluster, Kafka, Node, Process, cpu_time};
 
 use crate::yardstick::Yardstick;
@@ -65,17 +64,12 @@ impl<'a> System<'a> {
     }
 
     pub fn reset_peak_memory(&self) -> anyhow::Result<()> {
-        let reset = |pid| std::fs::write(format!("/proc/{pid}/clear_refs"), "5");
-        self.processes.iter().try_for_each(reset).context("cannot reset a node's peak memory")
+        self.processes.iter().copied().try_for_each(testkit::reset_peak_memory)
     }
 
     /// The most resident memory that a node has had since the last reset.
     pub fn peak_mib(&self) -> anyhow::Result<u64> {
-        self.processes.iter().try_fold(0, |most, pid| {
-            let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-            let kib = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next());
-            Ok(u64::max(most, kib.context("a node has ended")?.parse::<u64>()? >> 10))
-        })
+        self.processes.iter().try_fold(0, |most, pid| Ok(testkit::peak_mib(*pid)?.max(most)))
     }
 
     fn thread_seconds(&self, wanted: fn(&str) -> bool) -> anyhow::Result<Vec<f64>> {

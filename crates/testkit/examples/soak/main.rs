@@ -7,6 +7,7 @@
 //!
 //! Without names, all scenarios run. `--help` lists them, and how often each does what.
 
+mod busy;
 mod cold;
 mod counts;
 mod dataset;
@@ -36,7 +37,7 @@ use options::Options;
 
 type Scenario = fn(&Options, &mut Figures);
 
-const SCENARIOS: [(&str, &str, Scenario); 14] = [
+const SCENARIOS: [(&str, &str, Scenario); 15] = [
     ("cold", "three nodes form a cluster, over and over", cold::run),
     ("steady", "saturating load, and no election", steady::run),
     ("kills", "kill -9 of the leader under load", kills::run),
@@ -51,6 +52,7 @@ const SCENARIOS: [(&str, &str, Scenario); 14] = [
     ("groups", "as many partitions as a cluster is meant to hold, and nodes that die", groups::run),
     ("large", "10 GiB in one partition, and starts after kill -9", storage::large),
     ("wide", "records in very many partitions of one node, until they expire", storage::wide),
+    ("busy", "the memory of a node with 1,000 partitions at full speed", busy::memory),
 ];
 
 fn main() -> ExitCode {
