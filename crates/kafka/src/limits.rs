@@ -24,7 +24,7 @@ pub const KAFKA_CONNECTION_OWN_BYTES: usize = 16 << 10;
 /// While that memory is short, a client in the middle of a request or response must move this many bytes per second.
 pub const KAFKA_PROGRESS_BYTES_MIN: usize = 64 << 10;
 /// Memory that the responses to fetches usually share. One gets ...
-pub const FETCHES_USUAL_BYTES: usize = 16 << 20;
+pub const FETCHES_USUAL_BYTES: usize = 32 << 20;
 /// ... this part of what the others leave, ...
 pub const FETCH_SHARE: usize = 4;
 /// ... but at least this much, and room for its topics' largest batch besides.

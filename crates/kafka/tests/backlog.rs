@@ -1,6 +1,7 @@
 //! Consumers that are behind on many partitions.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use kafka_protocol::messages::{ApiKey, FetchRequest, FetchResponse, ProduceResponse};
 
@@ -9,19 +10,27 @@ use crate::common::{Client, Node, batch};
 
 const MIB: usize = 1 << 20;
 const PARTITIONS: i32 = 20;
+/// The node of these tests keeps so many batches of a partition in memory.
+const CACHED_BATCHES: usize = 10;
 
-/// Each partition of `t` gets batches that are filled with its own letter.
-async fn fill(batches: usize, bytes: usize) -> (Node, Client) {
+/// The first partitions of `t` get batches that are no longer in memory.
+async fn fill(partitions: i32, batches: usize, bytes: usize) -> (Node, Client) {
     let (node, address) = Node::start().await;
     node.create("t", PARTITIONS.cast_unsigned());
     let mut client = Client::connect(address).await;
-    for partition in 0..PARTITIONS {
+    write(&mut client, partitions, batches, bytes).await;
+    write(&mut client, partitions, CACHED_BATCHES, 1).await;
+    (node, client)
+}
+
+/// Each partition's batches are filled with its own letter.
+async fn write(client: &mut Client, partitions: i32, batches: usize, bytes: usize) {
+    for partition in 0..partitions {
         let request = produce("t", -1, vec![(partition, batch(&[&letter(partition).to_string().repeat(bytes)]))]);
         for _ in 0..batches {
             let _: ProduceResponse = client.ask(ApiKey::Produce, 9, &request).await;
         }
     }
-    (node, client)
 }
 
 fn letter(partition: i32) -> char {
@@ -48,29 +57,55 @@ async fn served(client: &mut Client, request: &FetchRequest) -> Vec<i32> {
     served
 }
 
+/// Repeats the request until each of these partitions has returned records. Returns the most that did so in one response.
+async fn serve_all(client: &mut Client, request: &FetchRequest, partitions: Range<i32>) -> usize {
+    let (mut waiting, mut most) = (BTreeSet::from_iter(partitions), 0);
+    for _ in 0..1_000 {
+        let served = served(client, request).await;
+        waiting.retain(|partition| !served.contains(partition));
+        most = most.max(served.len());
+        if waiting.is_empty() {
+            return most;
+        }
+    }
+    panic!("{waiting:?} starve");
+}
+
 #[tokio::test]
 async fn the_node_limits_a_response_and_no_partition_starves() {
-    let (_node, mut client) = fill(1, 1_000_000).await;
+    let (_node, mut client) = fill(PARTITIONS, 1, 1_000_000).await;
     let mut request = from_start(1);
-    request.topics[0].partitions[0].fetch_offset = 1;
-    // This batch comes only because its partition is the first one with records.
+    request.topics[0].partitions[0].fetch_offset = 1 + CACHED_BATCHES as i64;
+    // This batch comes only when its partition is the first one with records.
     request.topics[0].partitions[1].partition_max_bytes = 1;
-    let mut waiting = BTreeSet::from_iter(1..PARTITIONS);
-    for round in 0.. {
-        let served = served(&mut client, &request).await;
-        // The previous response may still count.
-        assert!(served[0] == 1 && (3..=5).contains(&served.len()), "{served:?}");
-        waiting.retain(|partition| !served.contains(partition));
-        if waiting.is_empty() {
-            break;
-        }
-        assert!(round < 300, "{waiting:?} starve");
-    }
+    assert_eq!(serve_all(&mut client, &request, 1..PARTITIONS).await, 9);
+}
+
+#[tokio::test]
+async fn a_partition_that_can_fill_the_response_starves_no_other() {
+    let (_node, mut client) = fill(3, 10, 1_000_000).await;
+    let mut request = from_start(1);
+    request.topics[0].partitions.iter_mut().for_each(|partition| partition.partition_max_bytes = 10 << 20);
+    assert_eq!(serve_all(&mut client, &request, 0..3).await, 1);
+}
+
+#[tokio::test]
+async fn no_partition_gets_only_the_rest_of_a_response() {
+    let (_node, mut client) = fill(10, 10, 100_000).await;
+    // Nine partitions leave room for four more batches.
+    assert_eq!(served(&mut client, &from_start(1)).await.len(), 9);
+}
+
+#[tokio::test]
+async fn batches_in_memory_do_not_count() {
+    let (_node, mut client) = fill(0, 0, 0).await;
+    write(&mut client, PARTITIONS, 1, 1_000_000).await;
+    assert_eq!(served(&mut client, &from_start(1)).await.len(), PARTITIONS as usize);
 }
 
 #[tokio::test]
 async fn the_limits_of_the_client_hold() {
-    let (_node, mut client) = fill(1, 1_000_000).await;
+    let (_node, mut client) = fill(PARTITIONS, 1, 1_000_000).await;
     assert_eq!(served(&mut client, &from_start(15 * MIB)).await.len(), 16);
     for _ in 0..5 {
         assert_eq!(served(&mut client, &from_start(1).with_max_bytes(3 << 20)).await, [0, 1, 2]);
@@ -79,8 +114,7 @@ async fn the_limits_of_the_client_hold() {
 
 #[tokio::test]
 async fn nothing_is_read_ahead_for_many_partitions() {
-    // The last ten batches of a partition are in memory.
-    let (node, mut client) = fill(20, 1_000).await;
+    let (node, mut client) = fill(PARTITIONS, 10, 1_000).await;
     let mut request = from_start(1);
     request.topics[0].partitions.iter_mut().for_each(|partition| partition.partition_max_bytes = 2_000);
     for _ in 0..3 {

@@ -112,8 +112,7 @@ pub(crate) async fn answer(call: Arc<Call>, context: Context, client: Client, mu
     if delay.is_none() {
         wait(&asked, &request).await;
         let per_second = meter.as_ref().and_then(|meter| usize::try_from(meter.rate).ok());
-        let bytes = bytes_min(&request)..=bytes_max(&request).min(per_second.unwrap_or(usize::MAX));
-        budget = Budget::reserve(&mut lease, &asked, bytes).await;
+        budget = Budget::reserve(&mut lease, connection, &request, &asked, per_second.unwrap_or(usize::MAX)).await;
     }
     // Rights may have been revoked during the wait.
     if call.broker.metadata().applied != applied {
@@ -122,12 +121,11 @@ pub(crate) async fn answer(call: Arc<Call>, context: Context, client: Client, mu
             Err(reason) => return Outcome::Close(reason.to_string()),
         }
     }
-    // The partitions of a session take turns anyway.
-    let rotation = budget.filter(|_| session == 0).and_then(|budget| budget.rotation(asked.len())).unwrap_or_default();
-    rotation.apply(&mut asked);
-    let mut fetched = read(&call, connection, &asked, budget.map(|budget| budget.bytes)).await;
-    rotation.undo(&mut asked);
-    rotation.undo(&mut fetched);
+    let start = budget.map_or(0, |budget| budget.start);
+    asked.rotate_left(start);
+    let mut fetched = read(&call, connection, &asked, budget).await;
+    asked.rotate_right(start);
+    fetched.rotate_right(start);
     if let Some(meter) = meter {
         meter.charge(fetched.iter().flat_map(|fetched| &fetched.result).map(|batches| size(batches) as u64).sum());
     }
@@ -217,14 +215,17 @@ fn asked(call: &Call, view: &View, request: &FetchRequest) -> Vec<RequestedParti
 }
 
 impl RequestedPartition {
+    fn bytes_max(&self) -> usize {
+        usize::try_from(self.partition.partition_max_bytes).unwrap_or(0)
+    }
+
     fn plan(&self, reader: &PartitionReader, bytes_max: usize, min_one: bool) -> FetchPlan {
         self.plan_from(self.partition.fetch_offset, reader, bytes_max, min_one)
     }
 
     fn plan_from(&self, offset: i64, reader: &PartitionReader, bytes_max: usize, min_one: bool) -> FetchPlan {
         let client_epoch = Some(self.partition.current_leader_epoch).filter(|epoch| *epoch >= 0);
-        let own_max = usize::try_from(self.partition.partition_max_bytes).unwrap_or(0);
-        let (reader, bytes_max) = (reader.read(), bytes_max.min(own_max));
+        let (reader, bytes_max) = (reader.read(), bytes_max.min(self.bytes_max()));
         match self.served {
             Served::AsLeader => reader.plan_fetch(self.isolation, offset, bytes_max, client_epoch, min_one),
             Served::AsFollower => reader.plan_read(self.isolation, offset, bytes_max, min_one),
@@ -272,6 +273,16 @@ impl RequestedPartition {
         self.source.as_ref().is_ok_and(|(_, reader)| matches!(self.plan(reader, 0, true), FetchPlan::ReadLog { .. }))
     }
 
+    /// What it can return without the disk.
+    fn cached_bytes(&self) -> usize {
+        let Ok((_, reader)) = &self.source else { return 0 };
+        if !matches!(self.plan(reader, 0, true), FetchPlan::Tail(_)) {
+            return 0;
+        }
+        let bytes_max = self.bytes_max();
+        reader.read().bytes_available(self.isolation, self.partition.fetch_offset, bytes_max).min(bytes_max)
+    }
+
     /// Bytes at hand, up to `enough`; `None` if the partition has something to say other than records.
     fn available(&self, enough: usize) -> Option<usize> {
         let (_, reader) = self.source.as_ref().ok()?;
@@ -314,16 +325,16 @@ async fn wait(asked: &[RequestedPartition], request: &FetchRequest) {
     }
 }
 
-/// Reads all partitions, in the order asked, within `budget` bytes. The first that has records gives one batch at
+/// Reads all partitions, in the given order, within the budget. The first that has records gives one batch at
 /// least, so that a batch larger than what the client allows does not stop it for good (KIP-74). Without a budget, no
 /// records are read.
 async fn read(
     call: &Arc<Call>,
     connection: &ConnectionState,
     asked: &[RequestedPartition],
-    budget: Option<usize>,
+    budget: Option<Budget>,
 ) -> Vec<FetchedPartition> {
-    let mut left = budget.unwrap_or(0);
+    let (mut left, portion_min) = budget.map_or((0, 0), |budget| (budget.bytes, budget.portion_min));
     // The store may not answer, so its reads must not use up the budget of the others.
     let mut budgets = [left, left.min(TIER_BYTES_MAX)].map(|bytes| (budget.is_some(), bytes));
     let mut planned = Vec::with_capacity(asked.len());
@@ -337,7 +348,8 @@ async fn read(
         let (plan, high_watermark, log_start_offset) = match &one.source {
             Err((_, error)) => (Err(*error), -1, -1),
             Ok((_, reader)) => {
-                let plan = one.plan(reader, *budget, *min_one);
+                let is_enough = *budget >= portion_min.min(one.bytes_max());
+                let plan = one.plan(reader, if is_enough { *budget } else { 0 }, *min_one);
                 let reader = reader.read();
                 (Ok(plan), reader.high_watermark(), reader.log_start_offset())
             }

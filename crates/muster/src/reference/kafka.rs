@@ -89,7 +89,7 @@ fn limits() {
             "bytes of one partition being replicated; beyond that producers are asked to retry",
             mib(PARTITION_INFLIGHT_BYTES_MAX),
         ),
-        ("bytes of records in one fetch response", mib(FETCH_BYTES_MAX)),
+        ("bytes of records in one fetch response, however many it waits for", mib(FETCH_BYTES_MAX)),
         ("time after which an idle connection is closed", seconds(KAFKA_IDLE_TIMEOUT)),
         ("partitions of one topic", TOPIC_PARTITIONS_MAX.to_string()),
         ("characters of a topic name", TOPIC_NAME_BYTES_MAX.to_string()),

@@ -81,9 +81,9 @@ fn responses_that_nobody_reads_hold_bounded_memory() {
     with_node("unread-responses", |node, pid| {
         ensure_served(node, "t", 5)?;
         let numbers = |numbers: &[i32]| numbers.iter().flat_map(|it| it.to_be_bytes()).collect::<Vec<u8>>();
-        // All of partition 0, twenty times over. Unbounded, the connections together would take 5 GB.
+        // All of partition 0, twenty times over, and no less will do. Unbounded, the connections together would take 5 GB.
         let partitions = numbers(&[0, 0, 0, i32::MAX]).repeat(20);
-        let body = [numbers(&[-1, 0, 1, i32::MAX]), b"\0\0\0\0\x01\0\x01t".to_vec(), numbers(&[20]), partitions];
+        let body = [numbers(&[-1, 0, i32::MAX, i32::MAX]), b"\0\0\0\0\x01\0\x01t".to_vec(), numbers(&[20]), partitions];
         let (deaf, fetches) = (idle_connections(node.kafka, 100)?, frame(1, 4, &body.concat()).repeat(10));
         deaf.iter().try_for_each(|mut stream| stream.write_all(&fetches))?;
         let (most, resident) = (wait_for_evictions(node, "responses")?, resident_mib(pid));

@@ -1,14 +1,16 @@
 //! Decides how many bytes of records a fetch gets, and which partitions get them.
 //!
 //! Clients ask for 50 MiB by default, and one that is behind on many partitions could get them all. The whole response would be in
-//! memory, so it gets less. Kafka's protocol allows that, and the remaining partitions have their turn in the next fetches.
+//! memory, so it gets less. Kafka's protocol allows that, and the remaining partitions have their turn in the next fetches. Batches that
+//! are in memory anyway come on top, because a consumer that reads along would fall behind without them.
 
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use kafka_protocol::messages::FetchRequest;
 use tokio::time::timeout;
 
-use super::RequestedPartition;
+use super::{RequestedPartition, bytes_max, bytes_min, sessions};
+use crate::client::ConnectionState;
 use crate::limits::{FETCH_SHARE, FETCH_SHARE_BYTES_MIN, FETCHES_USUAL_BYTES};
 use crate::memory::Lease;
 
@@ -20,58 +22,50 @@ const MEMORY_WAIT: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy)]
 pub(super) struct Budget {
     pub bytes: usize,
-    /// Whether the client would take more.
-    is_cut: bool,
-    /// The position of the first partition that has records.
-    first: usize,
+    /// A rest below this is not given to a further partition. It would cost that one a read and its turn, for almost nothing.
+    pub portion_min: usize,
+    /// The position of the partition at which reading begins.
+    pub start: usize,
 }
 
 impl Budget {
-    /// Takes memory for a client that wants `bytes` of records. `None` if there is none even for one batch, or if there are no records.
+    /// Takes memory for a response of at most `quota` bytes. `None` if there is none even for one batch, or if there are no records.
     pub(super) async fn reserve(
         lease: &mut Lease,
+        connection: &ConnectionState,
+        request: &FetchRequest,
         asked: &[RequestedPartition],
-        bytes: RangeInclusive<usize>,
+        quota: usize,
     ) -> Option<Budget> {
-        let (mut wanted, mut one_batch, mut first) = (0_usize, 0, None);
+        let (mut wanted, mut cached, mut one_batch, mut with_records) = (0_usize, 0_usize, None, Vec::new());
         for (at, one) in asked.iter().enumerate() {
-            if let Some(batch @ 1..) = one.available(1) {
-                first.get_or_insert(at);
-                wanted = wanted.saturating_add(usize::try_from(one.partition.partition_max_bytes).unwrap_or(0));
+            if let Some(first @ 1..) = one.available(1) {
+                with_records.push(at);
+                wanted = wanted.saturating_add(one.bytes_max());
+                cached = cached.saturating_add(one.cached_bytes());
                 // The size of an archived batch is not known before it is read.
-                one_batch = one_batch.max(batch).max(one.batch_bytes_max);
+                one_batch = one_batch.max(Some(first.max(one.batch_bytes_max)));
             }
         }
-        let (first, wanted) = (first?, wanted.min(*bytes.end()));
-        let bytes = wanted.min(share(lease.pool_used(), *bytes.start(), one_batch)).min(lease.room() / MEMORY_SHARE);
+        let (one_batch, wanted) = (one_batch?, wanted.min(bytes_max(request)));
+        let used = lease.pool_used().saturating_sub(connection.read_ahead.bytes());
+        let allowed = share(used, bytes_min(request), one_batch).saturating_add(cached);
+        let bytes = wanted.min(allowed).min(quota).min(lease.room() / MEMORY_SHARE);
         timeout(MEMORY_WAIT, lease.resize(bytes.max(one_batch))).await.ok()?;
-        Some(Budget { bytes, is_cut: bytes < wanted, first })
-    }
-
-    /// A client whose own limit suffices for all its partitions need not vary their order. So that the last ones do not starve
-    /// under the node's limit, reading goes on at a random one. The first with records stays first, as its batch may have any size.
-    pub(super) fn rotation(self, partitions: usize) -> Option<Rotation> {
-        let from = self.first + 1;
-        (self.is_cut && from < partitions)
-            .then(|| Rotation { from, by: getrandom::u32().unwrap_or(0) as usize % (partitions - from) })
+        if bytes == wanted {
+            return Some(Budget { bytes, portion_min: 0, start: 0 });
+        }
+        // The partitions of a session take turns anyway.
+        let start = if sessions::is_full(request) { start(&with_records, getrandom::u32().unwrap_or(0)) } else { 0 };
+        Some(Budget { bytes, portion_min: FETCH_SHARE_BYTES_MIN.min(bytes / 2), start })
     }
 }
 
-/// Changes the order of the partitions from a position on.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Rotation {
-    from: usize,
-    by: usize,
-}
-
-impl Rotation {
-    pub(super) fn apply<T>(self, partitions: &mut [T]) {
-        partitions[self.from..].rotate_left(self.by);
-    }
-
-    pub(super) fn undo<T>(self, partitions: &mut [T]) {
-        partitions[self.from..].rotate_right(self.by);
-    }
+/// A client whose own limit suffices for all its partitions need not vary their order. So that the last ones do not starve under the
+/// node's limit, half of the fetches begin at any partition that has records. The others keep the order, because a client that does
+/// vary it expects its first partition to return a batch of any size.
+fn start(with_records: &[usize], random: u32) -> usize {
+    with_records.get(random as usize % (2 * with_records.len())).copied().unwrap_or(0)
 }
 
 /// The bytes for a fetch that has waited for `bytes_min`, while other responses hold `used`. The largest batch comes on top, so
@@ -89,7 +83,12 @@ mod tests {
     #[test]
     fn consumers_that_are_behind_share_the_memory_and_each_gets_a_batch() {
         let used_by = |consumers| (0..consumers).fold(0, |used, _| used + share(used, 1, MIB));
-        assert_eq!([1, 2, 5, 20].map(|consumers| used_by(consumers) / MIB), [5, 8, 15, 45]);
+        assert_eq!([1, 2, 5, 20].map(|consumers| used_by(consumers) / MIB), [9, 15, 27, 57]);
         assert_eq!(share(usize::MAX, 1, 20 * MIB), 21 * MIB);
+    }
+
+    #[test]
+    fn reading_begins_in_the_clients_order_or_where_there_are_records() {
+        assert_eq!([0, 1, 2, 3, 4, 5].map(|random| start(&[7, 8, 900], random)), [7, 8, 900, 0, 0, 0]);
     }
 }

@@ -32,7 +32,12 @@ pub(super) type Read = Box<dyn Fn(i64) -> BoxFuture<'static, Option<Vec<Bytes>>>
 
 /// The partitions that are being read ahead for one connection. Each has a task.
 #[derive(Default)]
-pub(crate) struct ReadAhead(Mutex<BTreeMap<GroupId, mpsc::Sender<Claim>>>);
+pub(crate) struct ReadAhead(Mutex<BTreeMap<GroupId, Task>>);
+
+struct Task {
+    claims: mpsc::Sender<Claim>,
+    leased_bytes: usize,
+}
 
 struct Claim {
     offset: i64,
@@ -67,20 +72,25 @@ impl ReadAhead {
     pub(super) fn start(&self, group: GroupId, last: &Bytes, sizes: Sizes, mut lease: Lease, read: Read) {
         let bytes = sizes.ahead() + sizes.fetch.max(sizes.batch_max);
         let mut started = self.0.lock();
-        started.retain(|other, claims| *other != group && !claims.is_closed());
+        started.retain(|other, task| *other != group && !task.claims.is_closed());
         if started.len() >= PARTITIONS_MAX || bytes > lease.room() / MEMORY_SHARE {
             return;
         }
         lease.force(bytes);
         let (sender, claims) = mpsc::channel(1);
         tokio::spawn(serve(claims, offset_behind(last), sizes, read, lease));
-        started.insert(group, sender);
+        started.insert(group, Task { claims: sender, leased_bytes: bytes });
+    }
+
+    /// What its tasks have leased.
+    pub(super) fn bytes(&self) -> usize {
+        self.0.lock().values().filter(|task| !task.claims.is_closed()).map(|task| task.leased_bytes).sum()
     }
 
     /// The batches from `offset` on: one, and further ones up to `bytes_max`. `None` if they were not read ahead.
     pub(super) async fn take(&self, group: GroupId, offset: i64, bytes_max: usize) -> Option<Vec<Bytes>> {
         let (answer, batches) = oneshot::channel();
-        self.0.lock().get(&group)?.try_send(Claim { offset, bytes_max, answer }).ok()?;
+        self.0.lock().get(&group)?.claims.try_send(Claim { offset, bytes_max, answer }).ok()?;
         batches.await.ok()
     }
 }
@@ -171,12 +181,13 @@ mod tests {
         let room = pool.lease(HOST).room();
         (1..=20).for_each(|group| start(&ahead, &pool, GroupId(group)));
         assert_eq!(pool.lease(HOST).room(), room - PARTITIONS_MAX * bytes);
+        assert_eq!(ahead.bytes(), PARTITIONS_MAX * bytes);
         let began = tokio::time::Instant::now();
         while pool.lease(HOST).room() < room {
             assert!(began.elapsed() < 2 * KEPT, "the memory is still held");
             tokio::time::advance(KEPT / 10).await;
         }
-        assert!(ahead.take(GROUP, 1, 0).await.is_none());
+        assert!(ahead.take(GROUP, 1, 0).await.is_none() && ahead.bytes() == 0);
         start(&ahead, &pool, GroupId(20));
         assert!(ahead.take(GroupId(20), 1, 0).await.is_some());
         start(&ahead, &scarce, GROUP);

@@ -41,6 +41,11 @@ struct Session {
     lease: Lease,
 }
 
+/// Whether the request names all its partitions itself.
+pub(super) fn is_full(request: &FetchRequest) -> bool {
+    matches!(request.session_epoch, OPEN_EPOCH | CLOSE_EPOCH)
+}
+
 /// Those of one connection, the least recently used first.
 #[derive(Default)]
 pub(crate) struct Sessions(VecDeque<Session>);
@@ -54,7 +59,7 @@ impl Sessions {
         lease: Lease,
     ) -> Result<i32, ResponseError> {
         let at = self.0.iter().position(|session| session.id == request.session_id);
-        let full = matches!(request.session_epoch, OPEN_EPOCH | CLOSE_EPOCH);
+        let full = is_full(request);
         match at.and_then(|at| self.0.get(at)) {
             _ if full => {}
             None => return Err(ResponseError::FetchSessionIdNotFound),
