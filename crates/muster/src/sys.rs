@@ -31,17 +31,17 @@ unsafe extern "C" {
 /// `mi_option_purge_delay`, which the Rust bindings lack.
 const PURGE_DELAY: c_int = 15;
 
-/// The allocator keeps free memory for a second, which adds 30 to 40 MiB to a node under full load. A much shorter time than this
-/// one doubles the page faults.
+/// The allocator keeps free memory for a second, which adds 30 to 40 MiB to a node under full load. A shorter time than this one
+/// costs more page faults.
 pub(crate) fn return_free_memory_sooner() {
-    mi_option_set_default(PURGE_DELAY, 200);
+    mi_option_set_default(PURGE_DELAY, 100);
 }
 
 #[test]
 fn the_option_is_the_one_with_a_default_of_a_second() {
     assert_eq!(mi_option_get(PURGE_DELAY), 1_000);
     return_free_memory_sooner();
-    assert_eq!(mi_option_get(PURGE_DELAY), 200);
+    assert_eq!(mi_option_get(PURGE_DELAY), 100);
 }
 
 /// With the default pages, this buffer would be rounded up to a size class of 40 KiB.
