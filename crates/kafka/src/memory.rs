@@ -77,7 +77,7 @@ impl Lease {
         self.ledger.lock().room(self.host)
     }
 
-    /// What all leases of its pool hold.
+    /// The bytes that are in use in the whole pool, by all hosts together.
     pub(crate) fn pool_used(&self) -> usize {
         self.ledger.lock().used
     }

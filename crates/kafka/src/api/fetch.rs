@@ -273,7 +273,7 @@ impl RequestedPartition {
         self.source.as_ref().is_ok_and(|(_, reader)| matches!(self.plan(reader, 0, true), FetchPlan::ReadLog { .. }))
     }
 
-    /// What it can return without the disk.
+    /// The bytes that this partition can return from the cache, without reading the disk.
     fn cached_bytes(&self) -> usize {
         let Ok((_, reader)) = &self.source else { return 0 };
         if !matches!(self.plan(reader, 0, true), FetchPlan::Tail(_)) {

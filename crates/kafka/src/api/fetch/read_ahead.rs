@@ -82,7 +82,7 @@ impl ReadAhead {
         started.insert(group, Task { claims: sender, leased_bytes: bytes });
     }
 
-    /// What its tasks have leased.
+    /// The bytes that are reserved for reading ahead on this connection.
     pub(super) fn bytes(&self) -> usize {
         self.0.lock().values().filter(|task| !task.claims.is_closed()).map(|task| task.leased_bytes).sum()
     }
