@@ -23,13 +23,17 @@ async fn fill(partitions: i32, batches: usize, bytes: usize) -> (Node, Client) {
     (node, client)
 }
 
-/// Each partition's batches are filled with its own letter.
 async fn write(client: &mut Client, partitions: i32, batches: usize, bytes: usize) {
     for partition in 0..partitions {
-        let request = produce("t", -1, vec![(partition, batch(&[&letter(partition).to_string().repeat(bytes)]))]);
-        for _ in 0..batches {
-            let _: ProduceResponse = client.ask(ApiKey::Produce, 9, &request).await;
-        }
+        write_to(client, partition, batches, bytes).await;
+    }
+}
+
+/// Each partition's batches are filled with its own letter.
+async fn write_to(client: &mut Client, partition: i32, batches: usize, bytes: usize) {
+    let request = produce("t", -1, vec![(partition, batch(&[&letter(partition).to_string().repeat(bytes)]))]);
+    for _ in 0..batches {
+        let _: ProduceResponse = client.ask(ApiKey::Produce, 9, &request).await;
     }
 }
 
@@ -101,6 +105,21 @@ async fn batches_in_memory_do_not_count() {
     let (_node, mut client) = fill(0, 0, 0).await;
     write(&mut client, PARTITIONS, 1, 1_000_000).await;
     assert_eq!(served(&mut client, &from_start(1)).await.len(), PARTITIONS as usize);
+}
+
+#[tokio::test]
+async fn the_room_for_batches_in_memory_is_not_filled_from_the_disk() {
+    const BEHIND: i32 = 12;
+    let (_node, mut client) = fill(BEHIND, 1, 1_000_000).await;
+    for partition in BEHIND..PARTITIONS {
+        write_to(&mut client, partition, 1, 1_000_000).await;
+    }
+    for _ in 0..10 {
+        let served = served(&mut client, &from_start(1)).await;
+        let cached = served.iter().filter(|partition| **partition >= BEHIND).count();
+        assert_eq!((served.len() - cached, cached), (9, 8));
+    }
+    serve_all(&mut client, &from_start(1), 0..PARTITIONS).await;
 }
 
 #[tokio::test]

@@ -273,14 +273,12 @@ impl RequestedPartition {
         self.source.as_ref().is_ok_and(|(_, reader)| matches!(self.plan(reader, 0, true), FetchPlan::ReadLog { .. }))
     }
 
-    /// The bytes that this partition can return from the cache, without reading the disk.
-    fn cached_bytes(&self) -> usize {
-        let Ok((_, reader)) = &self.source else { return 0 };
-        if !matches!(self.plan(reader, 0, true), FetchPlan::Tail(_)) {
-            return 0;
-        }
-        let bytes_max = self.bytes_max();
-        reader.read().bytes_available(self.isolation, self.partition.fetch_offset, bytes_max).min(bytes_max)
+    /// The bytes that this partition can return from the cache, up to `enough`. `None` if its next batch is not there.
+    fn cached_bytes(&self, enough: usize) -> Option<usize> {
+        let (_, reader) = self.source.as_ref().ok()?;
+        let enough = enough.min(self.bytes_max());
+        matches!(self.plan(reader, 0, true), FetchPlan::Tail(_))
+            .then(|| reader.read().bytes_available(self.isolation, self.partition.fetch_offset, enough).min(enough))
     }
 
     /// Bytes at hand, up to `enough`; `None` if the partition has something to say other than records.
@@ -335,6 +333,7 @@ async fn read(
     budget: Option<Budget>,
 ) -> Vec<FetchedPartition> {
     let (mut left, portion_min) = budget.map_or((0, 0), |budget| (budget.bytes, budget.portion_min));
+    let mut disk_left = budget.map_or(0, |budget| budget.disk_bytes);
     // The store may not answer, so its reads must not use up the budget of the others.
     let mut budgets = [left, left.min(TIER_BYTES_MAX)].map(|bytes| (budget.is_some(), bytes));
     let mut planned = Vec::with_capacity(asked.len());
@@ -348,15 +347,19 @@ async fn read(
         let (plan, high_watermark, log_start_offset) = match &one.source {
             Err((_, error)) => (Err(*error), -1, -1),
             Ok((_, reader)) => {
-                let is_enough = *budget >= portion_min.min(one.bytes_max());
-                let plan = one.plan(reader, if is_enough { *budget } else { 0 }, *min_one);
+                let allowed = if disk_left < *budget && one.is_behind() { disk_left } else { *budget };
+                let is_enough = allowed >= portion_min.min(one.bytes_max());
+                let plan = one.plan(reader, if is_enough { allowed } else { 0 }, *min_one);
                 let reader = reader.read();
                 (Ok(plan), reader.high_watermark(), reader.log_start_offset())
             }
         };
         let bytes = match &plan {
             Ok(FetchPlan::Tail(batches)) => size(batches),
-            Ok(FetchPlan::ReadLog { bytes, .. }) => *bytes,
+            Ok(FetchPlan::ReadLog { bytes, .. }) => {
+                disk_left = disk_left.saturating_sub(*bytes);
+                *bytes
+            }
             Ok(FetchPlan::ReadTier { bytes_max, .. }) => (*bytes_max).max(1),
             _ => 0,
         };

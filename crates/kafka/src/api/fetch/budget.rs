@@ -22,6 +22,8 @@ const MEMORY_WAIT: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy)]
 pub(super) struct Budget {
     pub bytes: usize,
+    /// So many of them may come from the disk.
+    pub disk_bytes: usize,
     /// A rest below this is not given to a further partition. It would cost that one a read and its turn, for almost nothing.
     pub portion_min: usize,
     /// The position of the partition at which reading begins.
@@ -37,27 +39,32 @@ impl Budget {
         asked: &[RequestedPartition],
         quota: usize,
     ) -> Option<Budget> {
-        let (mut wanted, mut cached, mut one_batch, mut with_records) = (0_usize, 0_usize, None, Vec::new());
+        let (mut wanted, mut uncached, mut cached) = (0_usize, 0_usize, 0);
+        let (mut one_batch, mut with_records) = (None, Vec::new());
         for (at, one) in asked.iter().enumerate() {
             if let Some(first @ 1..) = one.available(1) {
                 with_records.push(at);
                 wanted = wanted.saturating_add(one.bytes_max());
-                cached = cached.saturating_add(one.cached_bytes());
+                // Counting takes a step for each batch, so it ends at the size of the response.
+                match one.cached_bytes(bytes_max(request) - cached) {
+                    Some(bytes) => cached += bytes,
+                    None => uncached = uncached.saturating_add(one.bytes_max()),
+                }
                 // The size of an archived batch is not known before it is read.
                 one_batch = one_batch.max(Some(first.max(one.batch_bytes_max)));
             }
         }
         let (one_batch, wanted) = (one_batch?, wanted.min(bytes_max(request)));
         let used = lease.pool_used().saturating_sub(connection.read_ahead.bytes());
-        let allowed = share(used, bytes_min(request), one_batch).saturating_add(cached);
-        let bytes = wanted.min(allowed).min(quota).min(lease.room() / MEMORY_SHARE);
+        let disk_bytes = share(used, bytes_min(request), one_batch);
+        let bytes = wanted.min(disk_bytes + cached).min(quota).min(lease.room() / MEMORY_SHARE);
         timeout(MEMORY_WAIT, lease.resize(bytes.max(one_batch))).await.ok()?;
-        if bytes == wanted {
-            return Some(Budget { bytes, portion_min: 0, start: 0 });
+        if bytes == wanted && uncached.min(bytes) <= disk_bytes {
+            return Some(Budget { bytes, disk_bytes, portion_min: 0, start: 0 });
         }
         // The partitions of a session take turns anyway.
         let start = if sessions::is_full(request) { start(&with_records, getrandom::u32().unwrap_or(0)) } else { 0 };
-        Some(Budget { bytes, portion_min: FETCH_SHARE_BYTES_MIN.min(bytes / 2), start })
+        Some(Budget { bytes, disk_bytes, portion_min: FETCH_SHARE_BYTES_MIN.min(bytes / 2), start })
     }
 }
 

@@ -14,6 +14,7 @@ use stream::BatchHeader;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
+use crate::limits::FETCHES_USUAL_BYTES;
 use crate::memory::Lease;
 
 /// For each connection. A consumer that is behind on more partitions gets no read-ahead, because their reads overlap anyway.
@@ -73,7 +74,8 @@ impl ReadAhead {
         let bytes = sizes.ahead() + sizes.fetch.max(sizes.batch_max);
         let mut started = self.0.lock();
         started.retain(|other, task| *other != group && !task.claims.is_closed());
-        if started.len() >= PARTITIONS_MAX || bytes > lease.room() / MEMORY_SHARE {
+        let is_plenty = lease.pool_used() < FETCHES_USUAL_BYTES && bytes <= lease.room() / MEMORY_SHARE;
+        if started.len() >= PARTITIONS_MAX || !is_plenty {
             return;
         }
         lease.force(bytes);
@@ -172,6 +174,16 @@ mod tests {
             start(&ahead, &pool, GROUP);
             assert_eq!(ahead.take(GROUP, offset, bytes_max).await, None);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn nothing_is_read_ahead_while_responses_hold_their_usual_memory() {
+        let (ahead, pool) = (ReadAhead::default(), pool(1 << 30));
+        let mut others = pool.lease(HOST);
+        others.force(FETCHES_USUAL_BYTES - 1);
+        (1..=2).for_each(|group| start(&ahead, &pool, GroupId(group)));
+        assert!(ahead.take(GroupId(1), 1, 0).await.is_some());
+        assert!(ahead.take(GroupId(2), 1, 0).await.is_none());
     }
 
     #[tokio::test(start_paused = true)]
