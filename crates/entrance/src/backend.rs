@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use crate::body::RequestBody;
 use crate::limits::{ENTRANCE_IDLE_MAX, duration};
 use crate::upstream::{Cluster, Silence};
+use crate::watched::run_until;
 
 /// Further idle connections are kept only for [`SURELY_OPEN_FOR`], because other nodes may need their places at the replica.
 const IDLE_MAX: usize = 64;
@@ -87,13 +88,8 @@ impl Lease {
             Builder::new().max_buf_size(BUFFER_BYTES_MAX).title_case_headers(true).handshake(TokioIo::new(stream));
         let (sender, connection) = handshake.await.map_err(|_| NotConnected::Refused)?;
         let watched = silence.clone();
-        tokio::spawn(async move {
-            // The request learns of a failure through its answer.
-            tokio::select! {
-                _ = connection.with_upgrades() => {}
-                () = watched.until_too_long() => {}
-            }
-        });
+        // The request learns of a failure through its answer.
+        tokio::spawn(run_until(connection.with_upgrades(), async move { watched.until_too_long().await }));
         Ok(self.link.insert(Link { sender, silence, is_reused: false }))
     }
 }

@@ -23,6 +23,10 @@ const HOP_BY_HOP: [&str; 8] = [
 /// Servers trust these to come from a proxy, like all with `forwarded` in their names. CGI turns `proxy` into `HTTP_PROXY`.
 const OF_PROXIES: [&str; 7] =
     ["x-real-ip", "x-client-ip", "true-client-ip", "cf-connecting-ip", "x-original-url", "x-rewrite-url", "proxy"];
+const X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+const X_REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
+const X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 
 /// The host and port that the client has asked for.
 pub(crate) fn authority(head: &Parts) -> Result<Authority, Refusal> {
@@ -112,10 +116,10 @@ pub(crate) fn rewrite(head: &mut Parts, authority: &Authority, client: IpAddr, s
     let host = value(authority.as_str());
     let client = value(&client.to_string());
     headers.insert(HOST, host.clone());
-    headers.insert("x-forwarded-host", host);
-    headers.insert("x-forwarded-for", client.clone());
-    headers.insert("x-real-ip", client);
-    headers.insert("x-forwarded-proto", HeaderValue::from_static(scheme));
+    headers.insert(X_FORWARDED_HOST, host);
+    headers.insert(X_FORWARDED_FOR, client.clone());
+    headers.insert(X_REAL_IP, client);
+    headers.insert(X_FORWARDED_PROTO, HeaderValue::from_static(scheme));
     head.uri = head.uri.path_and_query().cloned().map(Into::into).unwrap_or_default();
     head.version = Version::HTTP_11;
 }

@@ -24,6 +24,7 @@ mod tests;
 mod uploads;
 mod upstream;
 mod visitor;
+mod watched;
 
 pub use metrics::register_metrics;
 pub use proxy::Entrance;

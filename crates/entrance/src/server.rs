@@ -24,6 +24,7 @@ use crate::limits::{
     ENTRANCE_STREAMS_MAX, duration,
 };
 use crate::proxy::{Client, Entrance};
+use crate::watched::run_until;
 
 /// After an error such as too many open files.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
@@ -81,10 +82,7 @@ pub(crate) async fn serve_at_most(
         let serving = serve_client(entrance.clone(), stream, tls.clone(), client.clone());
         tokio::spawn(async move {
             // Anybody can cause these errors, so they are not logged.
-            tokio::select! {
-                _ = serving => {}
-                () = client.activity.evicted() => {}
-            }
+            run_until(serving, client.activity.evicted()).await;
             drop(place);
         });
     }
