@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use base::limits::CLOCK_TOLERANCE;
 use base::simulation::Mark;
 use base::{GroupId, NodeId, SplitMix64, hash64};
 use engine::{Effect, ReadLog, Request, Target};
@@ -11,7 +12,7 @@ use multiraft::Role;
 use crate::config::{Fault, SimConfig};
 use crate::disk::DiskMood;
 use crate::net::Weather;
-use crate::node::{Order, SimNode};
+use crate::node::{Order, SimNode, Stage};
 use crate::queue::{Ev, Mend, NodeIx};
 use crate::requests::{Owner, What};
 use crate::schedule::{Blow, End, Injection, Moment, Schedule, Shot};
@@ -135,10 +136,7 @@ impl World {
                 self.choose_bit(node, injection.salt);
                 return false;
             }
-            Shot::WallJump { node, by_ms } => {
-                self.checks.partitions.clock_said(self.nodes[node].now(self.queue.now).wall, self.queue.now);
-                self.nodes[node].clock.wall_ahead += by_ms;
-            }
+            Shot::WallJump { node, by_ms } => self.jump(node, by_ms),
             Shot::Drift { node, ppm } => self.nodes[node].clock.drift(self.queue.now, ppm),
             Shot::WrongClock { node, days, lasts } => return self.misdate(node, days, lasts),
             Shot::LostFile { node, loss } => {
@@ -171,6 +169,28 @@ impl World {
             self.queue.after(lasts, Ev::Mend(Mend::Drain { node }));
         }
         drained
+    }
+
+    fn jump(&mut self, node: NodeIx, by_ms: i64) {
+        self.checks.partitions.clock_said(self.nodes[node].now(self.queue.now).wall, self.queue.now);
+        self.nodes[node].clock.wall_ahead += by_ms;
+    }
+
+    /// Sets the members' clocks to the latest one if no majority of them agrees, and all `waiting` nodes are ahead of a majority. Until an
+    /// operator does that, those nodes rightly remove nothing by its age. Returns whether the clocks were set.
+    pub fn set_disputed_clocks(&mut self, waiting: &[NodeIx]) -> bool {
+        let members = self.nodes.iter().filter(|it| it.core.is_some() && matches!(it.stage, Stage::Formed));
+        let mut clocks: Vec<_> = members.map(|it| (it.now(self.queue.now).wall.0, it.ix)).collect();
+        clocks.sort_unstable();
+        let majority = clocks.len() / 2 + 1;
+        let agreed = clocks.windows(majority).any(|it| it[0].0.abs_diff(it[majority - 1].0) <= CLOCK_TOLERANCE.0);
+        let later = &clocks[clocks.len().saturating_sub(majority - 1)..];
+        let are_ahead = waiting.iter().all(|node| later.iter().any(|(_, it)| it == node));
+        let Some(&(latest, _)) = clocks.last().filter(|_| !agreed && are_ahead) else { return false };
+        self.trace.line(self.queue.now, "**", || "no majority of the clocks agrees, so they are set".into());
+        *self.stats.faults.entry("disputed-clocks").or_default() += 1;
+        clocks.into_iter().for_each(|(wall, node)| self.jump(node, latest - wall));
+        true
     }
 
     /// A wrong clock can be outvoted only where three members tell their time.

@@ -1,31 +1,42 @@
 //! A compacted topic with tombstones and transactions, with every fault.
 
 use base::simulation::Mark;
-use sim::{SimConfig, Stats, commit, recover_in_the_middle, replay_command, sweep};
+use sim::{Fault, FaultSet, SimConfig, Stats, commit, recover_in_the_middle, replay_command, sweep};
 
 fn config(seed: u64) -> SimConfig {
     SimConfig { seconds: 8, compaction: true, clients: Some(1), ..SimConfig::new(seed) }
 }
 
+fn sweep_without_violation(cfg: &SimConfig, seeds: u64) -> Stats {
+    let jobs = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    let sweep = sweep(cfg, seeds, jobs, false);
+    if let Some((seed, violation)) = sweep.failed.first_key_value() {
+        let replay = replay_command(&SimConfig { seed: *seed, ..cfg.clone() });
+        panic!("seed {seed} at commit {}: {violation}\nreplay: {replay}", commit());
+    }
+    sweep.stats
+}
+
 #[test]
 #[ignore = "part of make test-long"]
 fn the_last_record_of_each_key_survives_every_fault() {
-    let jobs = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let mut stats = Stats::default();
     for (nodes, seeds) in [(3, 40), (1, 5), (5, 5)] {
-        let cfg = SimConfig { nodes, ..config(50_000) };
-        let sweep = sweep(&cfg, seeds, jobs, false);
-        if let Some((seed, violation)) = sweep.failed.first_key_value() {
-            let replay = replay_command(&SimConfig { seed: *seed, ..cfg });
-            panic!("seed {seed} at commit {}: {violation}\nreplay: {replay}", commit());
-        }
-        stats.add(&sweep.stats);
+        stats.add(&sweep_without_violation(&SimConfig { nodes, ..config(50_000) }, seeds));
     }
     for mark in
         [Mark::PartitionCompacted, Mark::CompactionKeysFull, Mark::TombstoneRemoved, Mark::CompactedRecordsPulled]
     {
         assert!(stats.marks.get(&mark) >= Some(&10), "{mark:?} hardly happened:\n{stats}");
     }
+}
+
+#[test]
+#[ignore = "part of make test-long"]
+fn compaction_resumes_once_the_clocks_of_two_nodes_are_set() {
+    let cfg = SimConfig { nodes: 2, faults: FaultSet([Fault::WallJump, Fault::Crash].into()), ..config(1) };
+    let stats = sweep_without_violation(&cfg, 8);
+    assert!(stats.faults.contains_key("disputed-clocks"), "the clocks always agreed:\n{stats}");
 }
 
 #[test]

@@ -135,6 +135,10 @@ impl World {
         }
         let limit = FINISH + FINISH_PER_RECORD * end.unsigned_abs();
         if self.queue.now > *self.keyed.finish_by.get_or_insert(self.queue.now + limit) {
+            if self.keyed.writing == 0 && self.set_disputed_clocks(&behind) {
+                self.keyed.finish_by = None;
+                return false;
+            }
             let what = format!("group {group} ends at {end}, and is not compacted on {behind:?}");
             self.fail("every replica is compacted in the end", what);
         }
