@@ -1,20 +1,12 @@
 //! A compacted topic with tombstones and transactions, with every fault.
 
 use base::simulation::Mark;
-use sim::{Fault, FaultSet, SimConfig, Stats, commit, recover_in_the_middle, replay_command, sweep};
+use sim::{Fault, FaultSet, SimConfig, Stats, commit, recover_in_the_middle};
+
+use crate::sweeps::check;
 
 fn config(seed: u64) -> SimConfig {
     SimConfig { seconds: 8, compaction: true, clients: Some(1), ..SimConfig::new(seed) }
-}
-
-fn sweep_without_violation(cfg: &SimConfig, seeds: u64) -> Stats {
-    let jobs = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let sweep = sweep(cfg, seeds, jobs, false);
-    if let Some((seed, violation)) = sweep.failed.first_key_value() {
-        let replay = replay_command(&SimConfig { seed: *seed, ..cfg.clone() });
-        panic!("seed {seed} at commit {}: {violation}\nreplay: {replay}", commit());
-    }
-    sweep.stats
 }
 
 #[test]
@@ -22,7 +14,7 @@ fn sweep_without_violation(cfg: &SimConfig, seeds: u64) -> Stats {
 fn the_last_record_of_each_key_survives_every_fault() {
     let mut stats = Stats::default();
     for (nodes, seeds) in [(3, 40), (1, 5), (5, 5)] {
-        stats.add(&sweep_without_violation(&SimConfig { nodes, ..config(50_000) }, seeds));
+        stats.add(&check(&SimConfig { nodes, ..config(50_000) }, seeds));
     }
     for mark in
         [Mark::PartitionCompacted, Mark::CompactionKeysFull, Mark::TombstoneRemoved, Mark::CompactedRecordsPulled]
@@ -35,7 +27,7 @@ fn the_last_record_of_each_key_survives_every_fault() {
 #[ignore = "part of make test-long"]
 fn compaction_resumes_once_the_clocks_of_two_nodes_are_set() {
     let cfg = SimConfig { nodes: 2, faults: FaultSet([Fault::WallJump, Fault::Crash].into()), ..config(1) };
-    let stats = sweep_without_violation(&cfg, 8);
+    let stats = check(&cfg, 8);
     assert!(stats.faults.contains_key("disputed-clocks"), "the clocks always agreed:\n{stats}");
 }
 

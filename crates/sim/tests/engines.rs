@@ -1,19 +1,11 @@
 //! Nodes with three, two and one engines in one cluster, with every fault.
 
-use sim::{FaultSet, SimConfig, Stats, commit, recover_in_the_middle, replay_command, sweep};
+use sim::{FaultSet, SimConfig, commit, recover_in_the_middle};
+
+use crate::sweeps::check;
 
 fn config(seed: u64) -> SimConfig {
     SimConfig { engines: 3, seconds: 8, ..SimConfig::new(seed) }
-}
-
-fn check(cfg: &SimConfig, seeds: u64) -> Stats {
-    let jobs = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let sweep = sweep(cfg, seeds, jobs, false);
-    if let Some((seed, violation)) = sweep.failed.first_key_value() {
-        let replay = replay_command(&SimConfig { seed: *seed, ..cfg.clone() });
-        panic!("seed {seed} at commit {}: {violation}\nreplay: {replay}", commit());
-    }
-    sweep.stats
 }
 
 #[test]

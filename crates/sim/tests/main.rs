@@ -20,6 +20,7 @@ mod seeds;
 mod sharpness;
 mod shrinking;
 mod silent_loss;
+mod sweeps;
 mod transactions;
 mod upgrades;
 mod write_once;

@@ -1,16 +1,8 @@
 //! Partitions are moved, added and throttled, with every fault.
 
-use sim::{Fault, SimConfig, Stats, commit, replay_command, sweep};
+use sim::{Fault, SimConfig};
 
-fn check(cfg: &SimConfig, seeds: u64) -> Stats {
-    let jobs = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let sweep = sweep(cfg, seeds, jobs, false);
-    if let Some((seed, violation)) = sweep.failed.first_key_value() {
-        let replay = replay_command(&SimConfig { seed: *seed, ..cfg.clone() });
-        panic!("seed {seed} at commit {}: {violation}\nreplay: {replay}", commit());
-    }
-    sweep.stats
-}
+use crate::sweeps::check;
 
 #[test]
 #[ignore = "part of make test-long"]

@@ -1,19 +1,11 @@
 //! Transactional producers, consumers of committed records and consumer groups, with every fault.
 
-use sim::{FaultSet, SimConfig, Stats, commit, replay_command, run, sweep};
+use sim::{FaultSet, SimConfig, run};
+
+use crate::sweeps::check;
 
 fn config(seed: u64) -> SimConfig {
     SimConfig { seconds: 10, transactions: true, clients: Some(2), ..SimConfig::new(seed) }
-}
-
-fn check(cfg: &SimConfig, seeds: u64) -> Stats {
-    let jobs = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let sweep = sweep(cfg, seeds, jobs, false);
-    if let Some((seed, violation)) = sweep.failed.first_key_value() {
-        let replay = replay_command(&SimConfig { seed: *seed, ..cfg.clone() });
-        panic!("seed {seed} at commit {}: {violation}\nreplay: {replay}", commit());
-    }
-    sweep.stats
 }
 
 #[test]
