@@ -89,7 +89,8 @@ impl Lease {
         let (sender, connection) = handshake.await.map_err(|_| NotConnected::Refused)?;
         let watched = silence.clone();
         // The request learns of a failure through its answer.
-        tokio::spawn(run_until(connection.with_upgrades(), async move { watched.until_too_long().await }));
+        let connection = tokio::spawn(connection.with_upgrades());
+        tokio::spawn(run_until(connection, async move { watched.until_too_long().await }));
         Ok(self.link.insert(Link { sender, silence, is_reused: false }))
     }
 }

@@ -79,7 +79,7 @@ pub(crate) async fn serve_at_most(
         let address = peer.ip().to_canonical();
         let activity = idle.track(Source::Network(auth::network_of(address)), number);
         let client = Arc::new(Client { address, is_encrypted, activity });
-        let serving = serve_client(entrance.clone(), stream, tls.clone(), client.clone());
+        let serving = tokio::spawn(serve_client(entrance.clone(), stream, tls.clone(), client.clone()));
         tokio::spawn(async move {
             // Anybody can cause these errors, so they are not logged.
             run_until(serving, client.activity.evicted()).await;

@@ -1,13 +1,15 @@
 //! Runs a connection until it ends or has to end.
 
-/// Returns when `connection` has been dropped, which happens at its end or at that of `watcher`.
+use tokio::task::JoinHandle;
+
+/// Returns when the future of `connection` has been dropped, which happens at its end or at that of `watcher`.
 ///
-/// The connection gets a task of its own. In a shared one, each of its many wake-ups would also poll the watcher.
-pub(crate) async fn run_until(connection: impl Future + Send + 'static, watcher: impl Future) {
-    let mut task = tokio::spawn(async move { drop(connection.await) });
+/// The connection has a task of its own. In a shared one, each of its many wake-ups would also poll the watcher. The caller
+/// spawns it, because every future that passed it on would keep room for a copy.
+pub(crate) async fn run_until<T>(mut connection: JoinHandle<T>, watcher: impl Future) {
     tokio::select! {
-        _ = &mut task => return,
-        _ = watcher => task.abort(),
+        _ = &mut connection => return,
+        _ = watcher => connection.abort(),
     }
-    let _ = task.await;
+    let _ = connection.await;
 }
