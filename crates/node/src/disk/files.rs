@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use runtime::BlockBuffer;
 use rustix::buffer::spare_capacity;
 use rustix::fs::{Advice, fadvise};
-use rustix::io::{ReadWriteFlags, preadv2};
+use rustix::io::{Errno, ReadWriteFlags, preadv2};
 
 use super::direct::{self, BLOCK, Parts};
 use super::turns::{Rounds, SharedSyncs};
@@ -282,6 +282,9 @@ impl Files {
     }
 
     /// Reads the spans behind `offset`, one after the other. Once one is not in the page cache, the disk is asked for all the rest.
+    ///
+    /// In a sealed segment, each span brings a whole piece, so the rest may be all of the segment. Rounds would wait behind
+    /// that, so those pieces are read one at a time.
     fn read_scattered(&self, file: FileId, offset: u64, spans: &[Range<usize>]) -> io::Result<Bytes> {
         let open = self.opened(file, Access::Cached)?;
         let runs = spans.chunk_by(|span, next| span.end == next.start);
@@ -292,10 +295,17 @@ impl Files {
         for (number, &(at, len)) in runs.iter().enumerate() {
             let start = data.len();
             data.resize(start + len, 0);
-            if preadv2(&open, &mut [IoSliceMut::new(&mut data[start..])], at, ReadWriteFlags::NOWAIT) == Ok(len) {
+            let cached = preadv2(&open, &mut [IoSliceMut::new(&mut data[start..])], at, ReadWriteFlags::NOWAIT);
+            if cached == Ok(len) {
                 continue;
             }
-            if !std::mem::replace(&mut is_prefetched, true) {
+            if self.is_sealed(file) {
+                // Some file systems cannot tell whether a read would need the disk.
+                if matches!(cached, Ok(_) | Err(Errno::AGAIN)) {
+                    self.rounds.give_way();
+                }
+                self.prefetch(file, &open, at, len);
+            } else if !std::mem::replace(&mut is_prefetched, true) {
                 runs[number..].iter().for_each(|&(at, len)| self.prefetch(file, &open, at, len));
             }
             // Only the end of the file makes a run shorter, and then all later ones are empty.

@@ -6,6 +6,7 @@ mod files;
 pub(crate) mod images;
 mod late_writes;
 mod ring;
+mod routing;
 mod sectors;
 mod space;
 #[cfg(test)]
@@ -17,8 +18,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use archive::FIRST_OP;
-
 use engine::Event;
 use journal::{DiskDone, DiskError, DiskOp, DiskOpKind, FileId};
 use parking_lot::{Condvar, Mutex};
@@ -29,11 +28,14 @@ use tokio::sync::mpsc;
 pub(crate) use self::copy_on_write::{BTRFS, is_btrfs};
 pub(crate) use self::files::Files;
 pub(crate) use self::late_writes::wait_for_late_writes;
+use self::routing::{Route, is_round};
 pub(crate) use self::sectors::{large_sector_warning, sector_bytes};
 use crate::error::NodeError;
 
-/// Threads for the log: a spare that is being made, one that is being removed, checkpoints and reads.
+/// Threads for the log: a spare that is being made, one that is being removed, a checkpoint of `__meta`, and the witness.
 const LOG_THREADS: usize = 4;
+/// Threads for reading the log and checkpoints.
+const READ_THREADS: usize = 4;
 /// Threads for the archive: writing or removing a large file must not keep the log waiting.
 const ARCHIVE_THREADS: usize = 4;
 
@@ -43,6 +45,7 @@ pub(crate) struct Disk {
     rounds: Arc<Lane>,
     rings: Arc<ring::Rings>,
     log: Arc<Lane>,
+    reads: Arc<Lane>,
     archive: Arc<Lane>,
 }
 
@@ -54,23 +57,6 @@ struct Queue {
     closed: bool,
     /// The threads that are about to look for the next operation, and need not be woken for it.
     returning: usize,
-}
-
-/// Whether clients wait for the operation.
-fn is_round(kind: &DiskOpKind) -> bool {
-    matches!(kind, DiskOpKind::Write { file: FileId::Wal(_) | FileId::WITNESS, sync: true, .. })
-}
-
-/// The archiver causes many of these at once, and they must not keep the log's threads from the next segment.
-fn changes_partition_checkpoint(kind: &DiskOpKind) -> bool {
-    let (DiskOpKind::Create { file, .. }
-    | DiskOpKind::Write { file, .. }
-    | DiskOpKind::Rename { to: file, .. }
-    | DiskOpKind::Remove { file }) = kind
-    else {
-        return false;
-    };
-    matches!(file, FileId::Checkpoint { group, .. } | FileId::CheckpointTemporary { group, .. } | FileId::Duplicate { group, .. } if *group != base::GroupId::META)
 }
 
 /// A queue of operations, and what its threads share.
@@ -151,10 +137,12 @@ impl Disk {
             rings: Arc::default(),
             rounds: Lane::new(files.clone(), done.clone(), registry),
             log: Lane::new(files.clone(), done.clone(), registry),
+            reads: Lane::new(files.clone(), done.clone(), registry),
             archive: Lane::new(files, done, registry),
         };
         disk.rounds.start_threads("rounds", base::limits::ROUNDS_IN_FLIGHT_MAX, -5)?;
         disk.log.start_threads("disk", LOG_THREADS, -5)?;
+        disk.reads.start_threads("reads", READ_THREADS, 0)?;
         disk.archive.start_threads("archive", ARCHIVE_THREADS, 0)?;
         Ok(disk)
     }
@@ -181,23 +169,23 @@ impl Disk {
 
     /// Takes an operation; never waits.
     pub fn submit(&mut self, op: DiskOp) {
-        if !is_round(&op.kind) {
-            return if op.id.0 >= FIRST_OP || changes_partition_checkpoint(&op.kind) {
-                self.archive.submit(op)
-            } else {
-                self.log.submit(op)
-            };
-        }
-        self.rounds.files.rounds.begin();
-        if let Some(op) = self.rings.submit(op) {
-            self.rounds.submit(op);
+        match Route::of(&op) {
+            Route::Rounds => {
+                self.rounds.files.rounds.begin();
+                if let Some(op) = self.rings.submit(op) {
+                    self.rounds.submit(op);
+                }
+            }
+            Route::Log => self.log.submit(op),
+            Route::Reads => self.reads.submit(op),
+            Route::Archive => self.archive.submit(op),
         }
     }
 }
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        for lane in [&self.rounds, &self.log, &self.archive] {
+        for lane in [&self.rounds, &self.log, &self.reads, &self.archive] {
             lane.queue.lock().closed = true;
             lane.submitted.notify_all();
         }

@@ -93,14 +93,18 @@ fn a_rename_can_be_repeated() {
 #[test]
 fn a_scattered_read_brings_only_its_spans_whether_cached_or_not() {
     both_ways(|files| {
-        let file = FileId::Pinned(1);
-        let bytes = random(1 << 20);
-        files.create(file, 0, true).unwrap();
-        files.write(file, 0, std::slice::from_ref(&bytes), true).unwrap();
-        files.carry_out(&DiskOpKind::Uncache { file }).unwrap();
-        let check = segment_check(1, vec![0..10, 10..5_000, 6_000..6_001, 900_000..920_000, 1_500_000..1_500_100]);
-        let expected = check.run(bytes.slice(7..));
-        let read = DiskOpKind::ReadRecords { file, offset: 7, len: 1_500_100, check };
-        assert!((0..2).all(|_| files.carry_out(&read).unwrap() == expected));
+        files.create(FileId::Wal(2), 0, true).unwrap();
+        files.write(FileId::Wal(2), 0, &[random(BLOCK)], true).unwrap();
+        // The first segment is sealed now.
+        for file in [FileId::Pinned(1), FileId::Wal(1)] {
+            let bytes = random(1 << 20);
+            files.create(file, 0, true).unwrap();
+            files.write(file, 0, std::slice::from_ref(&bytes), true).unwrap();
+            files.carry_out(&DiskOpKind::Uncache { file }).unwrap();
+            let check = segment_check(1, vec![0..10, 10..5_000, 6_000..6_001, 900_000..920_000, 1_500_000..1_500_100]);
+            let expected = check.run(bytes.slice(7..));
+            let read = DiskOpKind::ReadRecords { file, offset: 7, len: 1_500_100, check };
+            assert!((0..2).all(|_| files.carry_out(&read).unwrap() == expected));
+        }
     });
 }

@@ -8,7 +8,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 /// What the names of threads that keep a cluster together begin with: the core, peers' QUIC and control channel, the journal's
 /// disk.
-const THREADS: &[&str] = &["core", "network", "disk-", "rounds-", "io-"];
+const THREADS: &[&str] = &["core", "network", "disk-", "reads-", "rounds-", "io-"];
 
 /// Of threads by their names, the seconds that they ran, and those that they waited for a CPU.
 pub(super) type Threads = BTreeMap<String, (f64, f64)>;
