@@ -19,6 +19,14 @@ pub const PRODUCE_DELAY_MAX: Millis = Millis(500);
 /// The archiver's jobs that run at once. No further one begins while their reads may take so many bytes together.
 pub const ARCHIVER_JOBS_MAX: usize = 32;
 pub const ARCHIVER_BYTES_MAX: u64 = 12 << 20;
+/// Producers count as busy for this long after they have written ...
+pub const PRODUCERS_BUSY_FOR: Millis = Millis(500);
+/// ... this part of a segment.
+pub const PRODUCERS_BUSY_SHARE: u64 = 32;
+/// Beside busy producers, the archiver's jobs halve with each such part of a segment that the backlog may still grow by.
+pub const ARCHIVER_HALVING_SHARE: u64 = 4;
+/// Waiting entries take memory, so beyond the length of a busy log, it lets only one more segment wait for so many groups.
+pub const ARCHIVER_GROUPS_PER_SEGMENT: u64 = 2_048;
 /// Even a small archive file costs several syncs, so a busy log gives each partition time to gather this part of a segment.
 pub const ARCHIVE_GROUP_SHARE: u64 = 64;
 /// The scrubber reads so many bytes at once.

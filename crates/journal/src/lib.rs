@@ -307,6 +307,12 @@ impl Journal {
         self.running().map_or(0, |running| running.pool.bytes())
     }
 
+    /// The bytes of the durable entries that have not left the log, of all groups.
+    #[must_use]
+    pub fn entry_bytes(&self) -> u64 {
+        self.running().map_or(0, |running| running.table.entry_bytes() as u64)
+    }
+
     /// Whether the log has so many segments that old entries should leave it.
     #[must_use]
     pub fn is_long(&self) -> bool {

@@ -22,7 +22,7 @@ pub const WAL_READ_PIECES_MAX: usize = 64;
 /// The logs that the journal names for the archiver at once.
 pub const LARGE_LOGS_MAX: usize = 256;
 /// A busy log with many groups may grow to so many segments, so that each group leaves it in larger pieces.
-pub const WAL_BUSY_SEGMENTS_MAX: u64 = 16;
+pub const WAL_BUSY_SEGMENTS_MAX: u64 = 14;
 /// A log is busy for this long after it has begun a segment.
 pub const WAL_BUSY_FOR: Millis = Millis(2_000);
 /// Checkpoint files that are written at once. All but the oldest must be small.

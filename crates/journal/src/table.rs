@@ -53,6 +53,10 @@ impl Group {
         self.checkpoint_amends.unwrap_or(self.checkpoint.index)
     }
 
+    fn footprint(&self) -> Footprint {
+        Footprint { oldest_segment: self.log.oldest_segment(), bytes: self.log.bytes() }
+    }
+
     /// As recovery reports it.
     pub(crate) fn recovered(&self, group: GroupId) -> RecoveredGroup {
         RecoveredGroup {
@@ -85,12 +89,21 @@ impl Group {
     }
 }
 
+/// The part that one log has in the sums over all groups.
+#[derive(Clone, Copy, Default)]
+struct Footprint {
+    oldest_segment: Option<u64>,
+    bytes: usize,
+}
+
 /// All groups.
 #[derive(Debug, Default)]
 pub(crate) struct Table {
     groups: BTreeMap<GroupId, Group>,
     /// How many groups' logs begin in each segment.
     log_starts: BTreeMap<u64, usize>,
+    /// The bytes of all logs together.
+    entry_bytes: usize,
     pub layout: Layout,
 }
 
@@ -107,6 +120,10 @@ impl Table {
         self.groups.len()
     }
 
+    pub(crate) fn entry_bytes(&self) -> usize {
+        self.entry_bytes
+    }
+
     /// The oldest segment that is needed, while `current` is written to.
     pub(crate) fn oldest(&self, current: u64) -> u64 {
         self.log_starts.keys().next().map_or(current, |oldest| current.min(*oldest))
@@ -117,30 +134,31 @@ impl Table {
         self.log_starts.first_key_value().map(|(segment, count)| (*segment, *count))
     }
 
-    fn move_log_start(&mut self, before: Option<u64>, after: Option<u64>) {
-        if before == after {
+    fn recount(&mut self, before: Footprint, after: Footprint) {
+        self.entry_bytes = self.entry_bytes - before.bytes + after.bytes;
+        if before.oldest_segment == after.oldest_segment {
             return;
         }
-        if let Some(segment) = before {
+        if let Some(segment) = before.oldest_segment {
             let count = self.log_starts.get_mut(&segment).expect("a log's oldest segment is counted");
             *count -= 1;
             if *count == 0 {
                 self.log_starts.remove(&segment);
             }
         }
-        if let Some(segment) = after {
+        if let Some(segment) = after.oldest_segment {
             *self.log_starts.entry(segment).or_default() += 1;
         }
     }
 
     fn put(&mut self, id: GroupId, group: Option<Group>) -> Option<Group> {
-        let after = group.as_ref().and_then(|group| group.log.oldest_segment());
+        let after = group.as_ref().map(Group::footprint).unwrap_or_default();
         let old = match group {
             Some(group) => self.groups.insert(id, group),
             None => self.groups.remove(&id),
         };
-        let before = old.as_ref().and_then(|group| group.log.oldest_segment());
-        self.move_log_start(before, after);
+        let before = old.as_ref().map(Group::footprint).unwrap_or_default();
+        self.recount(before, after);
         old
     }
 
@@ -153,11 +171,11 @@ impl Table {
         if index <= group.checkpoint.index {
             return Err("an entry at or below its group's checkpoint");
         }
-        let before = group.log.oldest_segment();
+        let before = group.footprint();
         group.log.append(index, term, place)?;
         self.layout.add(id, index, place);
-        let after = group.log.oldest_segment();
-        self.move_log_start(before, after);
+        let after = group.footprint();
+        self.recount(before, after);
         Ok(())
     }
 
@@ -195,7 +213,7 @@ impl Table {
                 if position.meta.index < group.checkpoint.index || group.log.next() < next {
                     return Err("a checkpoint outside its group's log");
                 }
-                let oldest = group.log.oldest_segment();
+                let untrimmed = group.footprint();
                 group.log.trim(position.first_index.min(next));
                 group.hard_state = position.hard_state.unwrap_or(group.hard_state);
                 group.checkpoint = position.meta;
@@ -203,8 +221,8 @@ impl Table {
                 group.checkpoint_crc = position.crc;
                 group.checkpoint_amends = amends;
                 group.checkpoint_chunks = chunks;
-                let after = group.log.oldest_segment();
-                self.move_log_start(oldest, after);
+                let after = group.footprint();
+                self.recount(untrimmed, after);
             }
             same => {
                 let group = Group {

@@ -303,6 +303,7 @@ impl Writer {
             }
             builder.push(about, &wire::encode(&state));
         }
+        debug_assert_eq!(table.entry_bytes(), table.iter().map(|(_, group)| group.log.bytes()).sum::<usize>());
         let oldest = table.oldest(self.sequence);
         let frame = self.finish(builder, BLOCK_BYTES..self.segment_bytes, oldest);
         let end = BLOCK_BYTES + frame.bytes;

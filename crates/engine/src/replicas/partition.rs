@@ -41,13 +41,17 @@ pub(crate) struct Partitions {
 impl Replicas {
     /// Returns the acknowledgements that were delayed for the archiver, and are due.
     pub fn take_delayed(&mut self, now: Now) -> Vec<Answer> {
-        let log = LogState {
-            bytes: self.journal.log_bytes(),
+        let log = self.log_state();
+        self.partitions.pacing.release(&log, now.mono)
+    }
+
+    pub(super) fn log_state(&self) -> LogState {
+        LogState {
+            entry_bytes: self.journal.entry_bytes(),
             segment_bytes: self.config.segment_bytes,
             groups: self.groups.len(),
             archiving: !self.upkeep.archiver.archiving().is_empty(),
-        };
-        self.partitions.pacing.release(&log, now.mono)
+        }
     }
 
     /// The bytes of record batches in each replica, in archive and log together.

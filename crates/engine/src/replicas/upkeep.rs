@@ -35,7 +35,7 @@ use journal::{FileId, ReadError};
 use multiraft::ReplicaProgress;
 use wire::Entry;
 
-use self::archiver::{Archiver, ArchiverEffect};
+use self::archiver::{Archiver, ArchiverEffect, ArchiverInput};
 use self::cleaner::{Cleaner, CleanerEffect, CleanerInput};
 use self::context::Context;
 pub use self::density::Density;
@@ -86,8 +86,12 @@ impl Replicas {
         self.drive_sweep(check, now.mono);
         self.drive_scrubber(check, now.mono);
         self.upgrade_wal();
-        let compacting = self.upkeep.cleaner.compacting();
-        self.with_archiver(|archiver, cx| archiver.drive(cx, compacting, now.mono));
+        let input = ArchiverInput {
+            now: now.mono,
+            compacting: self.upkeep.cleaner.compacting(),
+            jobs_max: self.partitions.pacing.archiver_jobs(&self.log_state(), now.mono),
+        };
+        self.with_archiver(|archiver, cx| archiver.drive(cx, &input));
     }
 
     /// Moves the WAL to the newest format that the cluster allows.

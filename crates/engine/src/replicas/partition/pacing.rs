@@ -3,15 +3,22 @@
 //! Their acknowledgements are delayed. Refusing records instead would lose those with `acks=0` and reorder those of producers
 //! that are not idempotent. What counts is how far the archiver has fallen behind, not how long the log is: while the long log of
 //! an older release is migrated, producers that are slower than the archiver notice nothing.
+//!
+//! The archiver in turn is slowed down to the speed of the producers. At full speed it works in bursts, which take the cores and
+//! the disk from them. So it copies one partition at a time, and more only as the backlog nears its limit.
 
 use std::collections::VecDeque;
 
 use base::Mono;
 use base::limits::ARCHIVE_AFTER_SEGMENTS;
+use journal::limits::WAL_BUSY_SEGMENTS_MAX;
 use wire::{Entry, EntryKind};
 
 use crate::Reply;
-use crate::limits::{ARCHIVE_BACKLOG_SEGMENTS_MAX, ARCHIVE_GROUP_SHARE, PRODUCE_DELAY_MAX};
+use crate::limits::{
+    ARCHIVE_BACKLOG_SEGMENTS_MAX, ARCHIVE_GROUP_SHARE, ARCHIVER_GROUPS_PER_SEGMENT, ARCHIVER_HALVING_SHARE,
+    ARCHIVER_JOBS_MAX, PRODUCE_DELAY_MAX, PRODUCERS_BUSY_FOR, PRODUCERS_BUSY_SHARE,
+};
 use crate::replicas::Answer;
 
 /// See the module.
@@ -20,17 +27,33 @@ pub(crate) struct Pacing {
     /// Bytes that were appended, less those that were archived.
     backlog: u64,
     behind: bool,
+    busy_until: Mono,
+    /// Bytes that were appended since `busy_until` was set.
+    recent_bytes: u64,
     /// With when they are due at the latest.
     delayed: VecDeque<(Mono, Answer)>,
 }
 
 /// How the log stands.
 pub struct LogState {
-    pub bytes: u64,
+    /// The entries that have not left it. Partitions leave in turns, so its files may have twice as many bytes.
+    pub entry_bytes: u64,
     pub segment_bytes: u64,
     pub groups: usize,
     /// Otherwise there is nothing to wait for.
     pub archiving: bool,
+}
+
+impl LogState {
+    /// The bytes beyond those at which archiving begins. One segment is a spare then, and one has just been opened.
+    fn excess(&self) -> u64 {
+        self.entry_bytes.saturating_sub((ARCHIVE_AFTER_SEGMENTS - 2) * self.segment_bytes)
+    }
+
+    /// The backlog beyond which producers wait, in segments.
+    fn backlog_segments_max(&self) -> u64 {
+        ARCHIVE_BACKLOG_SEGMENTS_MAX + self.groups as u64 / ARCHIVE_GROUP_SHARE
+    }
 }
 
 pub fn batch_bytes(entries: &[Entry]) -> u64 {
@@ -39,7 +62,9 @@ pub fn batch_bytes(entries: &[Entry]) -> u64 {
 
 impl Pacing {
     pub fn appended(&mut self, entries: &[Entry]) {
-        self.backlog += batch_bytes(entries);
+        let bytes = batch_bytes(entries);
+        self.backlog += bytes;
+        self.recent_bytes += bytes;
     }
 
     pub fn archived(&mut self, bytes: u64) {
@@ -55,12 +80,26 @@ impl Pacing {
         None
     }
 
+    /// The number of partitions that the archiver may copy at once.
+    pub fn archiver_jobs(&self, log: &LogState, now: Mono) -> usize {
+        if now >= self.busy_until {
+            return ARCHIVER_JOBS_MAX;
+        }
+        let affordable = WAL_BUSY_SEGMENTS_MAX + log.groups as u64 / ARCHIVER_GROUPS_PER_SEGMENT;
+        let headroom = (log.backlog_segments_max().min(affordable) * log.segment_bytes).saturating_sub(log.excess());
+        let halvings = headroom * ARCHIVER_HALVING_SHARE / log.segment_bytes;
+        ARCHIVER_JOBS_MAX >> halvings.min(ARCHIVER_JOBS_MAX.ilog2().into())
+    }
+
     /// The answers that have waited enough.
     pub fn release(&mut self, log: &LogState, now: Mono) -> Vec<Answer> {
         // Deleted topics leave the log without being archived.
-        self.backlog = self.backlog.min(log.bytes.saturating_sub(ARCHIVE_AFTER_SEGMENTS * log.segment_bytes));
-        let allowed = (ARCHIVE_BACKLOG_SEGMENTS_MAX + log.groups as u64 / ARCHIVE_GROUP_SHARE) * log.segment_bytes;
-        self.behind = log.archiving && self.backlog > allowed;
+        self.backlog = self.backlog.min(log.excess());
+        self.behind = log.archiving && self.backlog > log.backlog_segments_max() * log.segment_bytes;
+        if self.recent_bytes > log.segment_bytes / PRODUCERS_BUSY_SHARE {
+            self.recent_bytes = 0;
+            self.busy_until = now.plus(PRODUCERS_BUSY_FOR);
+        }
         let due = self.delayed.partition_point(|(at, _)| !self.behind || *at <= now);
         self.delayed.drain(..due).map(|(_, answer)| answer).collect()
     }
@@ -71,7 +110,7 @@ mod tests {
     use super::*;
     use crate::origin::Origin;
 
-    const LONG: LogState = LogState { bytes: 10_000, segment_bytes: 10, groups: 1, archiving: true };
+    const LONG: LogState = LogState { entry_bytes: 10_000, segment_bytes: 10, groups: 1, archiving: true };
 
     fn segments(count: u64) -> [Entry; 1] {
         [Entry { index: 2, term: 1, kind: EntryKind::Batch, data: vec![0; 10 * count as usize].into() }]
@@ -80,6 +119,33 @@ mod tests {
     fn is_delayed(pacing: &mut Pacing, log: &LogState) -> bool {
         pacing.release(log, Mono(0));
         pacing.pass((Origin::Local(1), Ok(Reply::Produced { base_offset: 0, log_start_offset: 0 })), Mono(0)).is_none()
+    }
+
+    /// The pacing after producers have written so many segments.
+    fn after(count: u64, log: &LogState) -> Pacing {
+        let mut pacing = Pacing::default();
+        pacing.appended(&segments(count));
+        pacing.release(log, Mono(0));
+        pacing
+    }
+
+    #[test]
+    fn the_archiver_has_all_its_jobs_before_producers_wait() {
+        for (groups, limit) in [(64, 5), (1_000, 16), (10_000, 20)] {
+            let log = |count: u64| LogState { entry_bytes: 10 * count, groups, ..LONG };
+            let jobs = |count| after(count, &log(count)).archiver_jobs(&log(count), Mono(0));
+            assert_eq!([limit - 2, limit - 1, limit].map(jobs), [1, 2, ARCHIVER_JOBS_MAX], "{groups} groups");
+            assert!(!is_delayed(&mut after(limit, &log(limit)), &log(limit)));
+        }
+    }
+
+    #[test]
+    fn an_idle_or_inherited_log_is_archived_at_full_speed() {
+        let log = LogState { entry_bytes: 30, groups: 64, ..LONG };
+        let pacing = after(1, &log);
+        assert_eq!(pacing.archiver_jobs(&log, Mono(1)), 1);
+        assert_eq!(pacing.archiver_jobs(&log, Mono(0).plus(PRODUCERS_BUSY_FOR)), ARCHIVER_JOBS_MAX);
+        assert_eq!(pacing.archiver_jobs(&LONG, Mono(1)), ARCHIVER_JOBS_MAX);
     }
 
     #[test]

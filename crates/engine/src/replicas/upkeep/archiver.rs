@@ -29,6 +29,14 @@ const HALVINGS_MAX: u32 = 4;
 /// So many bytes of deleted records are worth a job of their own. Fewer wait for the next job or sweep.
 const DELETED_BYTES_MIN: u64 = 1 << 20;
 
+pub(crate) struct ArchiverInput {
+    pub now: Mono,
+    /// The files of this partition must stay.
+    pub compacting: Option<GroupId>,
+    /// While so many jobs copy entries to shorten the WAL, only deletions and requests begin another. Indexing costs little.
+    pub jobs_max: usize,
+}
+
 pub(crate) enum ArchiverEffect {
     Storage(GroupId, StorageOp),
     /// The entries that a partition has applied so far are about to leave the WAL.
@@ -101,8 +109,8 @@ impl Archiver {
         self.running.entry(group).and_modify(|(job, _)| job.may_amend = false);
     }
 
-    /// Starts the jobs that are due. The files of the partition that is `compacting` must stay.
-    pub fn drive(&mut self, cx: &Context<'_>, compacting: Option<GroupId>, now: Mono) -> Vec<ArchiverEffect> {
+    /// Starts the jobs that are due.
+    pub fn drive(&mut self, cx: &Context<'_>, input: &ArchiverInput) -> Vec<ArchiverEffect> {
         let mut effects = Vec::new();
         for group in self.archiving() {
             if self.running[&group].1 == Step::Linking {
@@ -113,9 +121,9 @@ impl Archiver {
             }
         }
         // Until a segment of that format is open, an older release could be started again, and would overlook the archive.
-        while cx.journal.format() >= SEGMENT_FORMAT_ARCHIVED && !self.is_paused(now) && self.has_room(cx) {
+        while cx.journal.format() >= SEGMENT_FORMAT_ARCHIVED && !self.is_paused(input.now) && self.has_room(cx) {
             let before = self.running.len();
-            effects.extend(self.start_next(cx, compacting));
+            effects.extend(self.start_next(cx, input));
             if self.running.len() == before {
                 break;
             }
@@ -132,7 +140,8 @@ impl Archiver {
             || has_space && self.running.len() < ARCHIVER_JOBS_MAX && reads.sum::<u64>() < ARCHIVER_BYTES_MAX
     }
 
-    fn start_next(&mut self, cx: &Context<'_>, compacting: Option<GroupId>) -> Vec<ArchiverEffect> {
+    fn start_next(&mut self, cx: &Context<'_>, input: &ArchiverInput) -> Vec<ArchiverEffect> {
+        let compacting = input.compacting;
         if let Some(group) = self.next_with_deletions(cx, compacting).or_else(|| self.next_to_drop(cx, compacting)) {
             return self.start(cx, group, Goal::FreeSpace, compacting);
         }
@@ -140,6 +149,10 @@ impl Archiver {
         if let Some(&group) = self.requested.iter().find(is_idle) {
             let goal = if cx.archive.has_replaced(group) { Goal::FreeSpace } else { Goal::ShortenWal };
             return self.start(cx, group, goal, compacting);
+        }
+        let copies = self.running.values().filter(|(job, step)| job.goal == Goal::ShortenWal && step.may_copy());
+        if copies.count() >= input.jobs_max {
+            return Vec::new();
         }
         let Some(&group) = cx.journal.large_logs().iter().find(is_idle).filter(|group| is_due(cx, **group)) else {
             return Vec::new();

@@ -15,6 +15,7 @@ use crate::replicas::{GroupStage, Machine, fake_disk};
 use crate::{CoreConfig, Worked};
 
 const ID: GroupId = GroupId(7);
+const ONE_JOB: ArchiverInput = ArchiverInput { now: Mono(0), compacting: None, jobs_max: 1 };
 
 struct Bench {
     wal: fake_disk::Host,
@@ -48,8 +49,7 @@ impl Bench {
             created: Wall(0),
         };
         metadata.topics.insert("t".into(), topic);
-        let machine = Machine::Partition(Box::new(PartitionReplica::new(0, Default::default())));
-        let groups = [(ID, Group { applied: 1, ..Group::new(ReplicaId(1), machine, GroupStage::Running) })].into();
+        let groups = [(ID, replica(1))].into();
         let mut bench = Bench {
             wal,
             archive: Archive::default(),
@@ -110,7 +110,7 @@ impl Bench {
 
     /// Runs a job to its end, and returns the entries of each archive file.
     fn archive(&mut self, archiver: &mut Archiver, compacting: Option<GroupId>) -> Vec<(u64, u64)> {
-        self.carry_out(archiver.drive(&self.cx(), compacting, Mono(0)));
+        self.carry_out(archiver.drive(&self.cx(), &ArchiverInput { compacting, ..ONE_JOB }));
         while !archiver.archiving().is_empty() {
             self.wal.collect();
             self.wal.settle();
@@ -150,6 +150,11 @@ impl Bench {
     }
 }
 
+fn replica(applied: u64) -> Group {
+    let machine = Machine::Partition(Box::new(PartitionReplica::new(0, Default::default())));
+    Group { applied, ..Group::new(ReplicaId(1), machine, GroupStage::Running) }
+}
+
 fn requested() -> Archiver {
     let mut archiver = Archiver::default();
     archiver.request(ID);
@@ -173,7 +178,7 @@ fn a_sweep_copies_nothing_and_survives_a_late_full_disk() {
     bench.append(EntryKind::Command, PartitionCommand::StartAt(4).encode());
     let mut archiver = Archiver::default();
     archiver.drop_deleted(vec![ID]);
-    bench.carry_out(archiver.drive(&bench.cx(), None, Mono(0)));
+    bench.carry_out(archiver.drive(&bench.cx(), &ONE_JOB));
     // This job has no file, so the error belongs to one that was stopped.
     archiver.on_disk_full(ID, Mono(0));
     assert!(archiver.is_dropping() && archiver.is_paused(Mono(0)));
@@ -189,7 +194,7 @@ fn a_late_read_does_not_reach_the_next_job() {
     let jobs = [(); 2].map(|()| {
         archiver.stop(ID);
         archiver.request(ID);
-        let Some(ArchiverEffect::Storage(ID, op)) = archiver.drive(&bench.cx(), None, Mono(0)).pop() else {
+        let Some(ArchiverEffect::Storage(ID, op)) = archiver.drive(&bench.cx(), &ONE_JOB).pop() else {
             panic!("it is idle")
         };
         let StorageOp::ReadWal { reader: ReadFor::Archiver { job, .. }, low: 2, high: 12 } = op else {
@@ -198,6 +203,31 @@ fn a_late_read_does_not_reach_the_next_job() {
         job
     });
     assert_eq!(jobs.map(|job| archiver.partition_of(job)), [None, Some(ID)]);
+}
+
+#[test]
+fn only_a_request_exceeds_the_allowed_jobs() {
+    let mut bench = Bench::new();
+    let large = [GroupId(8), GroupId(9), GroupId(10)];
+    let data = vec![0; bench.config.segment_bytes as usize / 4];
+    for id in large {
+        let record = metadata::PartitionRecord { group: id, ..bench.metadata.partitions[&ID].clone() };
+        bench.metadata.partitions.insert(id, record);
+        bench.groups.insert(id, replica(5));
+        bench.wal.birth(id.0, 1);
+    }
+    for index in 2..=5 {
+        bench.wal.append(large.map(|id| fake_disk::entries(id.0, vec![fake_disk::entry(index, 1, &data)])).into());
+    }
+    bench.wal.idle();
+    let mut archiver = Archiver::default();
+    for jobs_max in [1, 2] {
+        archiver.drive(&bench.cx(), &ArchiverInput { jobs_max, ..ONE_JOB });
+        assert_eq!(archiver.archiving().len(), jobs_max);
+    }
+    archiver.request(ID);
+    archiver.drive(&bench.cx(), &ONE_JOB);
+    assert_eq!(archiver.archiving(), [ID, large[1], large[2]]);
 }
 
 #[test]

@@ -58,6 +58,17 @@ pub(super) enum Step {
     },
 }
 
+impl Step {
+    pub fn may_copy(self) -> bool {
+        match self {
+            Step::ReadingBaseState | Step::SkippingDeleted => true,
+            Step::Linking => false,
+            Step::Writing(written) | Step::Reading(written) => written == Written::Copy,
+            Step::Checkpointing { written, .. } => written == Some(Written::Copy),
+        }
+    }
+}
+
 /// A job ends without a checkpoint for these reasons.
 pub(super) enum Stop {
     NothingToDo,
