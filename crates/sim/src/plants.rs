@@ -22,7 +22,7 @@ pub struct Hunt {
     /// As it was run, with the first seed.
     pub cfg: SimConfig,
     pub seeds_max: u64,
-    /// The first seed that showed it, and how.
+    /// The seed that showed it, and how.
     pub found: Option<(u64, Violation)>,
     /// What that seed breaks without the mistake: then it is not the mistake that was found, but a real one.
     pub real: Option<Violation>,
@@ -140,18 +140,25 @@ fn own_checker(mistake: Mistake) -> Option<&'static str> {
     })
 }
 
-/// Runs seeds from `cfg.seed` on with the mistake that `cfg` plants, until one fails or `seeds_max` did not.
+/// Runs seeds from `cfg.seed` on with the mistake that `cfg` plants, until one fails or `seeds_max` did not. A mistake can break
+/// several invariants, so the search goes on until its own checker objects.
 ///
 /// # Panics
 /// If nothing is planted.
 #[must_use]
 pub fn hunt(cfg: &SimConfig, seeds_max: u64, jobs: usize) -> Hunt {
     let mistake = cfg.plant.expect("there is something to hunt");
-    let found = sweep(cfg, seeds_max, jobs, false).failed.into_iter().next();
-    let without = |seed: u64| run(&SimConfig { seed, plant: None, ..cfg.clone() }).violation;
-    let real = found.as_ref().and_then(|(seed, _)| without(*seed));
-    let found = found.filter(|_| real.is_none());
-    Hunt { mistake, cfg: cfg.clone(), seeds_max, found, real }
+    let mut hunt = Hunt { mistake, cfg: cfg.clone(), seeds_max, found: None, real: None };
+    while !hunt.has_succeeded() && hunt.real.is_none() {
+        let tried = hunt.seeds().unwrap_or(0);
+        let rest = SimConfig { seed: cfg.seed + tried, ..cfg.clone() };
+        let Some((seed, violation)) = sweep(&rest, seeds_max - tried, jobs, false).failed.into_iter().next() else {
+            break;
+        };
+        hunt.real = run(&SimConfig { seed, plant: None, ..cfg.clone() }).violation;
+        hunt.found = hunt.real.is_none().then_some((seed, violation));
+    }
+    hunt
 }
 
 impl fmt::Display for Hunt {
