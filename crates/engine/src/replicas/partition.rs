@@ -47,6 +47,7 @@ impl Replicas {
 
     pub(super) fn log_state(&self) -> LogState {
         LogState {
+            file_bytes: self.journal.log_bytes(),
             entry_bytes: self.journal.entry_bytes(),
             segment_bytes: self.config.segment_bytes,
             groups: self.groups.len(),

@@ -36,7 +36,8 @@ pub(crate) struct Pacing {
 
 /// How the log stands.
 pub struct LogState {
-    /// The entries that have not left it. Partitions leave in turns, so its files may have twice as many bytes.
+    pub file_bytes: u64,
+    /// The entries that have not left it.
     pub entry_bytes: u64,
     pub segment_bytes: u64,
     pub groups: usize,
@@ -82,11 +83,14 @@ impl Pacing {
 
     /// The number of partitions that the archiver may copy at once.
     pub fn archiver_jobs(&self, log: &LogState, now: Mono) -> usize {
-        if now >= self.busy_until {
+        let affordable = WAL_BUSY_SEGMENTS_MAX + log.groups as u64 / ARCHIVER_GROUPS_PER_SEGMENT;
+        let excess_max = log.backlog_segments_max().min(affordable) * log.segment_bytes;
+        // Partitions leave in turns, so about half of the files is archived already. Deleted records can add any amount.
+        let file_bytes_max = 2 * (excess_max + ARCHIVE_AFTER_SEGMENTS * log.segment_bytes);
+        if now >= self.busy_until || log.file_bytes > file_bytes_max {
             return ARCHIVER_JOBS_MAX;
         }
-        let affordable = WAL_BUSY_SEGMENTS_MAX + log.groups as u64 / ARCHIVER_GROUPS_PER_SEGMENT;
-        let headroom = (log.backlog_segments_max().min(affordable) * log.segment_bytes).saturating_sub(log.excess());
+        let headroom = excess_max.saturating_sub(log.excess());
         let halvings = headroom * ARCHIVER_HALVING_SHARE / log.segment_bytes;
         ARCHIVER_JOBS_MAX >> halvings.min(ARCHIVER_JOBS_MAX.ilog2().into())
     }
@@ -110,7 +114,8 @@ mod tests {
     use super::*;
     use crate::origin::Origin;
 
-    const LONG: LogState = LogState { entry_bytes: 10_000, segment_bytes: 10, groups: 1, archiving: true };
+    const LONG: LogState =
+        LogState { file_bytes: 10_000, entry_bytes: 10_000, segment_bytes: 10, groups: 1, archiving: true };
 
     fn segments(count: u64) -> [Entry; 1] {
         [Entry { index: 2, term: 1, kind: EntryKind::Batch, data: vec![0; 10 * count as usize].into() }]
@@ -132,7 +137,7 @@ mod tests {
     #[test]
     fn the_archiver_has_all_its_jobs_before_producers_wait() {
         for (groups, limit) in [(64, 5), (1_000, 16), (10_000, 20)] {
-            let log = |count: u64| LogState { entry_bytes: 10 * count, groups, ..LONG };
+            let log = |count: u64| LogState { file_bytes: 20 * count, entry_bytes: 10 * count, groups, ..LONG };
             let jobs = |count| after(count, &log(count)).archiver_jobs(&log(count), Mono(0));
             assert_eq!([limit - 2, limit - 1, limit].map(jobs), [1, 2, ARCHIVER_JOBS_MAX], "{groups} groups");
             assert!(!is_delayed(&mut after(limit, &log(limit)), &log(limit)));
@@ -140,12 +145,13 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_or_inherited_log_is_archived_at_full_speed() {
-        let log = LogState { entry_bytes: 30, groups: 64, ..LONG };
+    fn an_idle_or_overlong_log_is_archived_at_full_speed() {
+        let log = LogState { file_bytes: 60, entry_bytes: 30, groups: 64, ..LONG };
         let pacing = after(1, &log);
         assert_eq!(pacing.archiver_jobs(&log, Mono(1)), 1);
         assert_eq!(pacing.archiver_jobs(&log, Mono(0).plus(PRODUCERS_BUSY_FOR)), ARCHIVER_JOBS_MAX);
-        assert_eq!(pacing.archiver_jobs(&LONG, Mono(1)), ARCHIVER_JOBS_MAX);
+        assert_eq!(pacing.archiver_jobs(&LogState { entry_bytes: 50, ..log }, Mono(1)), ARCHIVER_JOBS_MAX);
+        assert_eq!(pacing.archiver_jobs(&LogState { file_bytes: 150, ..log }, Mono(1)), ARCHIVER_JOBS_MAX);
     }
 
     #[test]
