@@ -101,9 +101,10 @@ fn ensure_runs_as_asked(asked: &Node, host: &Node, vm: &Value, follow: &Process)
     ensure!(vm["node"] == host.name.as_str() && vm["cpus"] == 2 && vm["memory_mib"] == 192, "it runs as {vm}");
     ensure!(asked.hypervisors().is_empty(), "{} runs {:?}", asked.name, asked.hypervisors());
     let [(_, pid)] = host.hypervisors()[..] else { anyhow::bail!("hypervisors: {:?}", host.hypervisors()) };
-    for (flag, value) in [("-smp", "2"), ("-m", "192")] {
+    // An emulator before QEMU 9 gets 8 KiB more, so that the guest can move.
+    for (flag, values) in [("-smp", &["2"][..]), ("-m", &["192M", "196616K"])] {
         let given = hypervisor_argument(pid, flag)?;
-        ensure!(given == value, "the hypervisor was given {flag} {given}");
+        ensure!(values.contains(&given.as_str()), "the hypervisor was given {flag} {given}");
     }
     // "muster: linux RELEASE, N cpu, N MiB, boot ID", by the guest's own count.
     let counted = wait_until(PATIENCE, "the guest has greeted and says what it has", || {
