@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use serde_json::json;
 use testkit::raw_kafka::idle_connections;
-use testkit::{Cluster, Node, Start, anonymous_mib, cpu_time, resident_mib, run, written_bytes};
+use testkit::{Cluster, Node, Start, anonymous_mib, cpu_time, peak_mib, resident_mib, run, written_bytes};
 
 use crate::figures::{Figures, Limit};
 use crate::groups;
@@ -63,10 +63,11 @@ pub fn wide(options: &Options, figures: &mut Figures) {
         let node = &mut cluster.nodes[0];
         let topics = create(node, options.partitions.unwrap_or(groups::PARTITIONS))?;
         let peaks = fill(node, &topics, WIDE_MIB, ("wide", figures))?;
-        figures.number("wide: most resident memory", &[peaks.resident_mib], " MiB", Some(WIDE_RESIDENT_MIB_MAX));
-        figures.number("wide: most of it without the program's pages", &[peaks.anonymous_mib], " MiB", None);
+        figures.number("wide: most memory without the program's pages", &[peaks.anonymous_mib], " MiB", None);
         let archived = wait_shrunk(node, "wal-", 256.0)?;
         figures.times("wide: after the load, until the log is archived", vec![archived], Limit::max(ARCHIVED_MAX));
+        let peak = peak_mib(node.pid().context("the node does not run")?)? as f64;
+        figures.number("wide: most resident memory until then", &[peak], " MiB", Some(WIDE_RESIDENT_MIB_MAX));
         let start = restart(node, &topics[0])?;
         figures.times("wide: from a start after kill -9 to the first record read", vec![start], Limit::default());
         rest_with_connections(node, figures)?;
@@ -79,6 +80,7 @@ pub fn wide(options: &Options, figures: &mut Figures) {
             Ok(())
         })?;
         figures.number("wide: most open files while all is read", &[peaks.open_files], "", Some(OPEN_FILES_MAX));
+        figures.number("wide: most resident memory meanwhile", &[peaks.resident_mib], " MiB", None);
         for topic in &topics {
             node.cli_json(&["topic", "configure", topic, "--config", "retention.ms=1000"])?;
         }
