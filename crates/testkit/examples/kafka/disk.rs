@@ -42,7 +42,7 @@ impl Disk {
         self.settle_for(QUIET_PERIOD);
     }
 
-    /// The same after a load on so many partitions that muster puts off archiving until that load has paused for 2 s.
+    /// The same after a load on several partitions, whose archiving muster may put off until that load has paused for 2 s.
     pub fn settle_deferred(&self) {
         self.settle_for(Duration::from_secs(2) + QUIET_PERIOD);
     }

@@ -3,7 +3,7 @@
 //! table for `docs/performance.md`, and keeps the brokers' data in `TMPDIR`.
 //!
 //! With `MUSTER_BASELINE=PATH`, that binary takes Kafka's place, and producers are not idempotent, because 0.1.0 lacks that.
-//! With `versus=FLAG`, muster under that flag takes Kafka's place.
+//! With `versus=SETTING,...`, muster with those flags or environment variables takes Kafka's place.
 
 mod bench;
 mod client;
@@ -86,14 +86,26 @@ fn start_musters<'a>(
         anyhow::Ok(cluster)
     };
     let mut clusters = vec![("muster", Cluster::start(folder, nodes)?)];
-    clusters[0].1.nodes[0].cli_json(&["cluster", "configure", "--config", &format!("{REBALANCE_DELAY}=0")])?;
+    for setting in &selection.versus {
+        clusters.push((setting, start(clusters.len(), &|node| apply(setting, node))?));
+    }
+    for (_, cluster) in &clusters {
+        cluster.nodes[0].cli_json(&["cluster", "configure", "--config", &format!("{REBALANCE_DELAY}=0")])?;
+    }
     if selection.baseline.is_some() {
         clusters.push(("baseline", start(clusters.len(), &|node| node.program.clone_from(&selection.baseline))?));
     }
-    for flag in &selection.versus {
-        clusters.push((flag, start(clusters.len(), &|node| node.arguments.push(flag.clone()))?));
-    }
     Ok(clusters)
+}
+
+/// Gives a node flags and environment variables, which commas separate.
+fn apply(settings: &str, node: &mut Node) {
+    for setting in settings.split(',') {
+        match setting.split_once('=').filter(|_| !setting.starts_with('-')) {
+            Some((name, value)) => node.environment.push((name.into(), value.into())),
+            None => node.arguments.push(setting.to_owned()),
+        }
+    }
 }
 
 fn start_kafka(java: &Java, folder: &Folder, nodes: usize) -> anyhow::Result<Kafka> {

@@ -3,7 +3,7 @@
 use crate::client::Answer;
 use crate::disk::evict;
 use crate::load::Load;
-use crate::rows::{Kind, MANY_PARTITIONS};
+use crate::rows::Kind;
 use crate::system::Broker;
 
 /// Such a trial is longer, so that it fills muster's log.
@@ -36,7 +36,7 @@ pub fn measure(load: &mut Load<'_>) -> anyhow::Result<Cell> {
     let (cpu_before, compiled_before) = (system.cpu_seconds()?, system.compiler_seconds()?);
     let Answer { result, records, batch_bytes } =
         load.run(bench.selection.seconds * if row.kind == Kind::Flow { FLOW_FACTOR } else { 1 })?;
-    if system.broker == Broker::Muster && row.partitions > MANY_PARTITIONS.partitions {
+    if system.broker == Broker::Muster && row.partitions > 1 {
         bench.disk.settle_deferred();
     } else if !row.reads() {
         bench.disk.settle();

@@ -6,7 +6,8 @@ use anyhow::{Context, bail, ensure};
 
 use crate::rows::{Kind, ROWS, Row};
 
-const OTHER_WORDS: &str = "short, no-kafka, synced, rounds=N, seconds=N, warm-up=SECONDS, partitions=N or versus=FLAG";
+const OTHER_WORDS: &str =
+    "short, no-kafka, synced, rounds=N, seconds=N, warm-up=SECONDS, partitions=N or versus=SETTINGS";
 const NOT_IN_SHORT: [&str; 9] =
     ["100b", "16k", "64p", "64p-flow", "64p-latency", "1000p-flow", "1000p-latency", "retention", "read-new"];
 
@@ -18,7 +19,7 @@ pub struct Selection {
     pub rounds: usize,
     /// The length of each trial that writes.
     pub seconds: usize,
-    /// Flags, each for a further cluster of muster. If there are any, these are measured instead of Kafka.
+    /// The flags and variables of each further cluster of muster. If there are any, these are measured instead of Kafka.
     pub versus: Vec<String>,
     /// Another binary of muster, which is measured instead of Kafka.
     pub baseline: Option<PathBuf>,
