@@ -25,6 +25,7 @@ mod log_queue;
 mod login;
 mod manual;
 mod output;
+mod purge;
 mod recover;
 #[cfg(test)]
 mod reference;
@@ -50,7 +51,6 @@ use crate::requests::REGISTRY;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    sys::return_free_memory_sooner();
     #[cfg(target_env = "gnu")]
     if cfg!(target_feature = "crt-static") {
         sys::use_built_in_name_services();

@@ -97,6 +97,7 @@ fn start(args: &ArgMatches, config: impl FnOnce() -> anyhow::Result<Config>) -> 
     let set_log_level = start_logging(log.queue())?;
     let config = Config { console: crate::console::FILES, query_engine: crate::sql::ENGINE, ..config()? };
     open_many_files();
+    crate::purge::start().context("cannot start the thread that returns free memory")?;
     let (format, began) = (output_format(args), Instant::now());
     let data_dir = config.data_dir.clone();
     let ended = node::run(config, |node| {

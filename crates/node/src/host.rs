@@ -65,6 +65,12 @@ pub(crate) fn measure(data_dir: &Path, hypervisor: Option<&Hypervisor>) -> Capab
     }
 }
 
+/// The resident memory of this process that no file backs.
+#[must_use]
+pub fn anonymous_bytes() -> Option<u64> {
+    proc_bytes("self/status", "RssAnon")
+}
+
 /// A size in a file under `/proc` whose lines look like `VmRSS: 12 kB`.
 pub(crate) fn proc_bytes(file: &str, field: &str) -> Option<u64> {
     let text = std::fs::read_to_string(Path::new("/proc").join(file)).ok()?;

@@ -66,6 +66,7 @@ pub use data_dir::lock_dir;
 pub use doctor::examine_host;
 pub use error::NodeError;
 pub use handle::NodeHandle;
+pub use host::anonymous_bytes;
 #[doc(hidden)]
 pub use metrics::every_metric;
 pub use queries::EmbeddedEngine;
