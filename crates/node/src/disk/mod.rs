@@ -38,6 +38,8 @@ const LOG_THREADS: usize = 4;
 const READ_THREADS: usize = 4;
 /// Threads for the archive: writing or removing a large file must not keep the log waiting.
 const ARCHIVE_THREADS: usize = 4;
+/// Threads for the small writes and the names of partitions' files.
+const SYNC_THREADS: usize = 12;
 
 /// The hands of journal and archive.
 pub(crate) struct Disk {
@@ -47,6 +49,7 @@ pub(crate) struct Disk {
     log: Arc<Lane>,
     reads: Arc<Lane>,
     archive: Arc<Lane>,
+    syncs: Arc<Lane>,
 }
 
 #[derive(Default)]
@@ -138,12 +141,14 @@ impl Disk {
             rounds: Lane::new(files.clone(), done.clone(), registry),
             log: Lane::new(files.clone(), done.clone(), registry),
             reads: Lane::new(files.clone(), done.clone(), registry),
-            archive: Lane::new(files, done, registry),
+            archive: Lane::new(files.clone(), done.clone(), registry),
+            syncs: Lane::new(files, done, registry),
         };
         disk.rounds.start_threads("rounds", base::limits::ROUNDS_IN_FLIGHT_MAX, -5)?;
         disk.log.start_threads("disk", LOG_THREADS, -5)?;
         disk.reads.start_threads("reads", READ_THREADS, 0)?;
         disk.archive.start_threads("archive", ARCHIVE_THREADS, 0)?;
+        disk.syncs.start_threads("syncs", SYNC_THREADS, 0)?;
         Ok(disk)
     }
 
@@ -179,13 +184,14 @@ impl Disk {
             Route::Log => self.log.submit(op),
             Route::Reads => self.reads.submit(op),
             Route::Archive => self.archive.submit(op),
+            Route::Syncs => self.syncs.submit(op),
         }
     }
 }
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        for lane in [&self.rounds, &self.log, &self.reads, &self.archive] {
+        for lane in [&self.rounds, &self.log, &self.reads, &self.archive, &self.syncs] {
             lane.queue.lock().closed = true;
             lane.submitted.notify_all();
         }
