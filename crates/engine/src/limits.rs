@@ -16,6 +16,8 @@ pub const EARLY_VOTES_MAX: usize = 1_024;
 pub const ARCHIVE_BACKLOG_SEGMENTS_MAX: u64 = 2;
 /// ... each by this long at most.
 pub const PRODUCE_DELAY_MAX: Millis = Millis(500);
+/// Many groups take longer to archive, so producers may be one more segment ahead for so many of them.
+pub const ARCHIVE_BACKLOG_GROUPS_PER_SEGMENT: u64 = 64;
 /// The archiver's jobs that run at once. No further one begins while their reads may take so many bytes together.
 pub const ARCHIVER_JOBS_MAX: usize = 32;
 pub const ARCHIVER_BYTES_MAX: u64 = 12 << 20;
@@ -27,8 +29,8 @@ pub const PRODUCERS_BUSY_SHARE: u64 = 32;
 pub const ARCHIVER_HALVING_SHARE: u64 = 4;
 /// Waiting entries take memory, so beyond the length of a busy log, it lets only one more segment wait for so many groups.
 pub const ARCHIVER_GROUPS_PER_SEGMENT: u64 = 2_048;
-/// Even a small archive file costs several syncs, so a busy log gives each partition time to gather this part of a segment.
-pub const ARCHIVE_GROUP_SHARE: u64 = 64;
+/// Even a small archive file costs several syncs and inodes, so a busy log gives each partition time to gather this part of a segment.
+pub const ARCHIVE_GROUP_SHARE: u64 = 8;
 /// The scrubber reads so many bytes at once.
 pub const SCRUB_PIECE_BYTES: usize = 1 << 20;
 /// It reads so many pieces between two checks of retention (10 s).

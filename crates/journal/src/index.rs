@@ -87,6 +87,10 @@ impl Log {
         self.start <= self.first
     }
 
+    pub(crate) fn entries(&self) -> usize {
+        self.places.len()
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }

@@ -313,6 +313,12 @@ impl Journal {
         self.running().map_or(0, |running| running.table.entry_bytes() as u64)
     }
 
+    /// Whether the log has so many entries that their places take too much memory, however small the entries are.
+    #[must_use]
+    pub fn is_crowded(&self) -> bool {
+        self.running().is_some_and(|running| running.pool.is_crowded_by(running.table.entries()))
+    }
+
     /// Whether the log has so many segments that old entries should leave it.
     #[must_use]
     pub fn is_long(&self) -> bool {
@@ -354,7 +360,14 @@ impl Journal {
     /// Whether a long log may grow on for now, until each of its groups has so many bytes in it.
     #[must_use]
     pub fn may_grow(&self, group_bytes: u64) -> bool {
-        self.running().is_some_and(|running| running.pool.may_grow(running.table.len() as u64 * group_bytes, &self.io))
+        let wanted = |running: &Running| running.table.len() as u64 * group_bytes;
+        !self.is_crowded() && self.running().is_some_and(|running| running.pool.may_grow(wanted(running), &self.io))
+    }
+
+    /// The number of segments that the log can still grow by before the disk is nearly full.
+    #[must_use]
+    pub fn free_segments(&self) -> u64 {
+        self.running().map_or(0, |running| running.pool.slack())
     }
 
     /// Whether the disk has room for several new files of the archive.

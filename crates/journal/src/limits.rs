@@ -23,6 +23,8 @@ pub const WAL_READ_PIECES_MAX: usize = 64;
 pub const LARGE_LOGS_MAX: usize = 256;
 /// A busy log with many groups may grow to so many segments, so that each group leaves it in larger pieces.
 pub const WAL_BUSY_SEGMENTS_MAX: u64 = 14;
+/// A log is crowded with more than one entry for so many bytes of one segment. That is a million entries, which take 40 MiB of memory.
+pub const WAL_SEGMENT_BYTES_PER_ENTRY: u64 = 64;
 /// A log is busy for this long after it has begun a segment.
 pub const WAL_BUSY_FOR: Millis = Millis(2_000);
 /// Checkpoint files that are written at once. All but the oldest must be small.

@@ -16,7 +16,9 @@ use base::{Mono, limits};
 
 use crate::api::{DiskOpKind, FileId, Output};
 use crate::io::{Io, Purpose};
-use crate::limits::{WAL_BUSY_FOR, WAL_BUSY_SEGMENTS_MAX, WAL_DEMAND_WINDOW, WAL_SPARE_SEGMENTS_MAX};
+use crate::limits::{
+    WAL_BUSY_FOR, WAL_BUSY_SEGMENTS_MAX, WAL_DEMAND_WINDOW, WAL_SEGMENT_BYTES_PER_ENTRY, WAL_SPARE_SEGMENTS_MAX,
+};
 
 /// Files of a log just before the archiver frees some: those it waits for, one that is opened meanwhile, and the spare.
 const CYCLE_SEGMENTS: usize = limits::ARCHIVE_AFTER_SEGMENTS as usize + 2;
@@ -145,6 +147,10 @@ impl Pool {
         let spares = self.spare_bytes();
         let ignored = if self.slack() > 0 { spares.saturating_sub(self.segment_bytes) } else { 0 };
         self.bytes() - ignored >= limits::ARCHIVE_AFTER_SEGMENTS * self.segment_bytes
+    }
+
+    pub(crate) fn is_crowded_by(&self, entries: usize) -> bool {
+        entries as u64 > self.segment_bytes / WAL_SEGMENT_BYTES_PER_ENTRY
     }
 
     pub(crate) fn has_ample_space(&self, io: &Io) -> bool {

@@ -54,7 +54,7 @@ impl Group {
     }
 
     fn footprint(&self) -> Footprint {
-        Footprint { oldest_segment: self.log.oldest_segment(), bytes: self.log.bytes() }
+        Footprint { oldest_segment: self.log.oldest_segment(), entries: self.log.entries(), bytes: self.log.bytes() }
     }
 
     /// As recovery reports it.
@@ -93,6 +93,7 @@ impl Group {
 #[derive(Clone, Copy, Default)]
 struct Footprint {
     oldest_segment: Option<u64>,
+    entries: usize,
     bytes: usize,
 }
 
@@ -102,7 +103,8 @@ pub(crate) struct Table {
     groups: BTreeMap<GroupId, Group>,
     /// How many groups' logs begin in each segment.
     log_starts: BTreeMap<u64, usize>,
-    /// The bytes of all logs together.
+    /// The entries of all logs together, and their bytes.
+    entries: usize,
     entry_bytes: usize,
     pub layout: Layout,
 }
@@ -120,6 +122,10 @@ impl Table {
         self.groups.len()
     }
 
+    pub(crate) fn entries(&self) -> usize {
+        self.entries
+    }
+
     pub(crate) fn entry_bytes(&self) -> usize {
         self.entry_bytes
     }
@@ -135,6 +141,7 @@ impl Table {
     }
 
     fn recount(&mut self, before: Footprint, after: Footprint) {
+        self.entries = self.entries - before.entries + after.entries;
         self.entry_bytes = self.entry_bytes - before.bytes + after.bytes;
         if before.oldest_segment == after.oldest_segment {
             return;

@@ -68,3 +68,16 @@ fn only_a_busy_log_with_room_may_grow() {
     host.tick(journal::limits::WAL_BUSY_FOR.0);
     assert!(!host.journal.may_grow(SEGMENT / 4));
 }
+
+#[test]
+fn a_log_with_very_many_entries_may_not_grow() {
+    let mut host = in_turns(100);
+    assert!(!host.journal.is_crowded() && host.journal.may_grow(SEGMENT / 4));
+    let last = 100 + SEGMENT / journal::limits::WAL_SEGMENT_BYTES_PER_ENTRY;
+    host.append(vec![entries(1, run_of(101, last, 1))]);
+    host.settle();
+    assert!(host.journal.is_crowded() && !host.journal.may_grow(SEGMENT / 4));
+    host.journal.checkpoint(checkpoint(1, last, b"state", false));
+    host.settle();
+    assert!(!host.journal.is_crowded());
+}

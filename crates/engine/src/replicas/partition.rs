@@ -49,7 +49,9 @@ impl Replicas {
         LogState {
             file_bytes: self.journal.log_bytes(),
             entry_bytes: self.journal.entry_bytes(),
+            is_crowded: self.journal.is_crowded(),
             segment_bytes: self.config.segment_bytes,
+            free_segments: self.journal.free_segments(),
             groups: self.groups.len(),
             archiving: !self.upkeep.archiver.archiving().is_empty(),
         }

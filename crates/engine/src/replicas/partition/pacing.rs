@@ -16,8 +16,8 @@ use wire::{Entry, EntryKind};
 
 use crate::Reply;
 use crate::limits::{
-    ARCHIVE_BACKLOG_SEGMENTS_MAX, ARCHIVE_GROUP_SHARE, ARCHIVER_GROUPS_PER_SEGMENT, ARCHIVER_HALVING_SHARE,
-    ARCHIVER_JOBS_MAX, PRODUCE_DELAY_MAX, PRODUCERS_BUSY_FOR, PRODUCERS_BUSY_SHARE,
+    ARCHIVE_BACKLOG_GROUPS_PER_SEGMENT, ARCHIVE_BACKLOG_SEGMENTS_MAX, ARCHIVE_GROUP_SHARE, ARCHIVER_GROUPS_PER_SEGMENT,
+    ARCHIVER_HALVING_SHARE, ARCHIVER_JOBS_MAX, PRODUCE_DELAY_MAX, PRODUCERS_BUSY_FOR, PRODUCERS_BUSY_SHARE,
 };
 use crate::replicas::Answer;
 
@@ -39,7 +39,11 @@ pub struct LogState {
     pub file_bytes: u64,
     /// The entries that have not left it.
     pub entry_bytes: u64,
+    /// Their places take too much memory.
+    pub is_crowded: bool,
     pub segment_bytes: u64,
+    /// The disk has room for so many more.
+    pub free_segments: u64,
     pub groups: usize,
     /// Otherwise there is nothing to wait for.
     pub archiving: bool,
@@ -51,9 +55,15 @@ impl LogState {
         self.entry_bytes.saturating_sub((ARCHIVE_AFTER_SEGMENTS - 2) * self.segment_bytes)
     }
 
-    /// The backlog beyond which producers wait, in segments.
+    /// The backlog beyond which producers wait, in segments. It includes what partitions may gather before they are archived.
     fn backlog_segments_max(&self) -> u64 {
-        ARCHIVE_BACKLOG_SEGMENTS_MAX + self.groups as u64 / ARCHIVE_GROUP_SHARE
+        if self.is_crowded {
+            return ARCHIVE_BACKLOG_SEGMENTS_MAX;
+        }
+        let groups = self.groups as u64;
+        let gathering = WAL_BUSY_SEGMENTS_MAX.min(groups / ARCHIVE_GROUP_SHARE);
+        let for_many_groups = gathering.max(groups / ARCHIVE_BACKLOG_GROUPS_PER_SEGMENT);
+        ARCHIVE_BACKLOG_SEGMENTS_MAX + for_many_groups.min(self.free_segments)
     }
 }
 
@@ -87,7 +97,7 @@ impl Pacing {
         let excess_max = log.backlog_segments_max().min(affordable) * log.segment_bytes;
         // Partitions leave in turns, so about half of the files is archived already. Deleted records can add any amount.
         let file_bytes_max = 2 * (excess_max + ARCHIVE_AFTER_SEGMENTS * log.segment_bytes);
-        if now >= self.busy_until || log.file_bytes > file_bytes_max {
+        if now >= self.busy_until || log.is_crowded || log.file_bytes > file_bytes_max {
             return ARCHIVER_JOBS_MAX;
         }
         let headroom = excess_max.saturating_sub(log.excess());
@@ -114,8 +124,15 @@ mod tests {
     use super::*;
     use crate::origin::Origin;
 
-    const LONG: LogState =
-        LogState { file_bytes: 10_000, entry_bytes: 10_000, segment_bytes: 10, groups: 1, archiving: true };
+    const LONG: LogState = LogState {
+        file_bytes: 10_000,
+        entry_bytes: 10_000,
+        is_crowded: false,
+        segment_bytes: 10,
+        free_segments: 1_000,
+        groups: 1,
+        archiving: true,
+    };
 
     fn segments(count: u64) -> [Entry; 1] {
         [Entry { index: 2, term: 1, kind: EntryKind::Batch, data: vec![0; 10 * count as usize].into() }]
@@ -136,7 +153,7 @@ mod tests {
 
     #[test]
     fn the_archiver_has_all_its_jobs_before_producers_wait() {
-        for (groups, limit) in [(64, 5), (1_000, 16), (10_000, 20)] {
+        for (groups, limit) in [(64, 12), (200, 16), (1_000, 16), (10_000, 20)] {
             let log = |count: u64| LogState { file_bytes: 20 * count, entry_bytes: 10 * count, groups, ..LONG };
             let jobs = |count| after(count, &log(count)).archiver_jobs(&log(count), Mono(0));
             assert_eq!([limit - 2, limit - 1, limit].map(jobs), [1, 2, ARCHIVER_JOBS_MAX], "{groups} groups");
@@ -150,8 +167,18 @@ mod tests {
         let pacing = after(1, &log);
         assert_eq!(pacing.archiver_jobs(&log, Mono(1)), 1);
         assert_eq!(pacing.archiver_jobs(&log, Mono(0).plus(PRODUCERS_BUSY_FOR)), ARCHIVER_JOBS_MAX);
-        assert_eq!(pacing.archiver_jobs(&LogState { entry_bytes: 50, ..log }, Mono(1)), ARCHIVER_JOBS_MAX);
-        assert_eq!(pacing.archiver_jobs(&LogState { file_bytes: 150, ..log }, Mono(1)), ARCHIVER_JOBS_MAX);
+        assert_eq!(pacing.archiver_jobs(&LogState { entry_bytes: 120, ..log }, Mono(1)), ARCHIVER_JOBS_MAX);
+        assert_eq!(pacing.archiver_jobs(&LogState { is_crowded: true, ..log }, Mono(1)), ARCHIVER_JOBS_MAX);
+        assert_eq!(pacing.archiver_jobs(&LogState { file_bytes: 290, ..log }, Mono(1)), ARCHIVER_JOBS_MAX);
+    }
+
+    #[test]
+    fn producers_wait_before_the_backlog_fills_disk_or_memory() {
+        let log = LogState { file_bytes: 160, entry_bytes: 100, groups: 1_000, ..LONG };
+        assert!(!is_delayed(&mut after(10, &log), &log));
+        for log in [LogState { free_segments: 4, ..log }, LogState { is_crowded: true, ..log }] {
+            assert!(is_delayed(&mut after(10, &log), &log));
+        }
     }
 
     #[test]

@@ -33,7 +33,7 @@ pub(crate) struct ArchiverInput {
     pub now: Mono,
     /// The files of this partition must stay.
     pub compacting: Option<GroupId>,
-    /// While so many jobs copy entries to shorten the WAL, only deletions and requests begin another. Indexing costs little.
+    /// While so many jobs may copy entries, only sweeps and requests begin another. Indexing costs little.
     pub jobs_max: usize,
 }
 
@@ -142,7 +142,10 @@ impl Archiver {
 
     fn start_next(&mut self, cx: &Context<'_>, input: &ArchiverInput) -> Vec<ArchiverEffect> {
         let compacting = input.compacting;
-        if let Some(group) = self.next_with_deletions(cx, compacting).or_else(|| self.next_to_drop(cx, compacting)) {
+        // A job for deleted files also copies the entries that its partition has in the WAL.
+        let may_copy = self.running.values().filter(|(_, step)| step.may_copy()).count() < input.jobs_max;
+        let with_deletions = if may_copy { self.next_with_deletions(cx, compacting) } else { None };
+        if let Some(group) = with_deletions.or_else(|| self.next_to_drop(cx, compacting)) {
             return self.start(cx, group, Goal::FreeSpace, compacting);
         }
         let is_idle = |group: &&GroupId| !self.running.contains_key(group);
@@ -150,8 +153,7 @@ impl Archiver {
             let goal = if cx.archive.has_replaced(group) { Goal::FreeSpace } else { Goal::ShortenWal };
             return self.start(cx, group, goal, compacting);
         }
-        let copies = self.running.values().filter(|(job, step)| job.goal == Goal::ShortenWal && step.may_copy());
-        if copies.count() >= input.jobs_max {
+        if !may_copy {
             return Vec::new();
         }
         let Some(&group) = cx.journal.large_logs().iter().find(is_idle).filter(|group| is_due(cx, **group)) else {

@@ -231,6 +231,17 @@ fn only_a_request_exceeds_the_allowed_jobs() {
 }
 
 #[test]
+fn retention_waits_for_an_allowed_job() {
+    let mut bench = Bench::archived();
+    bench.append(EntryKind::Command, PartitionCommand::StartAt(10).encode());
+    let mut archiver = Archiver::default();
+    archiver.on_records_deleted(ID);
+    archiver.drive(&bench.cx(), &ArchiverInput { jobs_max: 0, ..ONE_JOB });
+    assert_eq!(archiver.archiving(), []);
+    assert_eq!(bench.archive(&mut archiver, None), []);
+}
+
+#[test]
 fn a_pass_waits_for_the_clock_the_archiver_and_the_followers() {
     let mut bench = Bench::new();
     let mut cleaner = Cleaner::default();
