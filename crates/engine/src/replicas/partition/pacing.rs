@@ -39,7 +39,7 @@ pub struct LogState {
     pub file_bytes: u64,
     /// The entries that have not left it.
     pub entry_bytes: u64,
-    /// Their places take too much memory.
+    /// There are so many of them that their index takes too much memory.
     pub is_crowded: bool,
     pub segment_bytes: u64,
     /// The disk has room for so many more.
@@ -97,7 +97,9 @@ impl Pacing {
         let excess_max = log.backlog_segments_max().min(affordable) * log.segment_bytes;
         // Partitions leave in turns, so about half of the files is archived already. Deleted records can add any amount.
         let file_bytes_max = 2 * (excess_max + ARCHIVE_AFTER_SEGMENTS * log.segment_bytes);
-        if now >= self.busy_until || log.is_crowded || log.file_bytes > file_bytes_max {
+        // A nearly full disk allows only one job, so the archiver has to catch up before that.
+        let is_short_of_space = log.free_segments < 2 * WAL_BUSY_SEGMENTS_MAX;
+        if now >= self.busy_until || is_short_of_space || log.is_crowded || log.file_bytes > file_bytes_max {
             return ARCHIVER_JOBS_MAX;
         }
         let headroom = excess_max.saturating_sub(log.excess());
@@ -168,6 +170,7 @@ mod tests {
         assert_eq!(pacing.archiver_jobs(&log, Mono(1)), 1);
         assert_eq!(pacing.archiver_jobs(&log, Mono(0).plus(PRODUCERS_BUSY_FOR)), ARCHIVER_JOBS_MAX);
         assert_eq!(pacing.archiver_jobs(&LogState { entry_bytes: 120, ..log }, Mono(1)), ARCHIVER_JOBS_MAX);
+        assert_eq!(pacing.archiver_jobs(&LogState { free_segments: 27, ..log }, Mono(1)), ARCHIVER_JOBS_MAX);
         assert_eq!(pacing.archiver_jobs(&LogState { is_crowded: true, ..log }, Mono(1)), ARCHIVER_JOBS_MAX);
         assert_eq!(pacing.archiver_jobs(&LogState { file_bytes: 290, ..log }, Mono(1)), ARCHIVER_JOBS_MAX);
     }

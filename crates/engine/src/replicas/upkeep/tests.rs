@@ -87,15 +87,26 @@ impl Bench {
         }
     }
 
+    fn add_partition(&mut self, id: GroupId, applied: u64) {
+        let record = metadata::PartitionRecord { group: id, ..self.metadata.partitions[&ID].clone() };
+        self.metadata.partitions.insert(id, record);
+        self.groups.insert(id, replica(applied));
+        self.wal.birth(id.0, 1);
+    }
+
     fn append(&mut self, kind: EntryKind, data: Bytes) {
-        let group = self.groups.get_mut(&ID).unwrap();
+        self.append_to(ID, kind, data);
+    }
+
+    fn append_to(&mut self, id: GroupId, kind: EntryKind, data: Bytes) {
+        let group = self.groups.get_mut(&id).unwrap();
         group.applied += 1;
         let entry = Entry { index: group.applied, term: 1, kind, data };
         let partition = group.as_partition_mut().unwrap();
         if let Some(batch) = partition.state.apply(entry.index, 1, kind, &entry.data).unwrap() {
             partition.on_committed(batch);
         }
-        self.wal.append(vec![fake_disk::entries(ID.0, vec![entry])]);
+        self.wal.append(vec![fake_disk::entries(id.0, vec![entry])]);
         self.wal.settle();
     }
 
@@ -210,12 +221,7 @@ fn only_a_request_exceeds_the_allowed_jobs() {
     let mut bench = Bench::new();
     let large = [GroupId(8), GroupId(9), GroupId(10)];
     let data = vec![0; bench.config.segment_bytes as usize / 4];
-    for id in large {
-        let record = metadata::PartitionRecord { group: id, ..bench.metadata.partitions[&ID].clone() };
-        bench.metadata.partitions.insert(id, record);
-        bench.groups.insert(id, replica(5));
-        bench.wal.birth(id.0, 1);
-    }
+    large.into_iter().for_each(|id| bench.add_partition(id, 5));
     for index in 2..=5 {
         bench.wal.append(large.map(|id| fake_disk::entries(id.0, vec![fake_disk::entry(index, 1, &data)])).into());
     }
@@ -232,13 +238,21 @@ fn only_a_request_exceeds_the_allowed_jobs() {
 
 #[test]
 fn retention_waits_for_an_allowed_job() {
-    let mut bench = Bench::archived();
-    bench.append(EntryKind::Command, PartitionCommand::StartAt(10).encode());
+    let mut bench = Bench::new();
+    let record = Record { value: Some(vec![0; bench.config.segment_bytes as usize / 8].into()), ..Record::default() };
+    let batch = stream::encode_batch(&[record], None).unwrap();
+    let expired = [GroupId(8), GroupId(9)];
     let mut archiver = Archiver::default();
-    archiver.on_records_deleted(ID);
-    archiver.drive(&bench.cx(), &ArchiverInput { jobs_max: 0, ..ONE_JOB });
-    assert_eq!(archiver.archiving(), []);
-    assert_eq!(bench.archive(&mut archiver, None), []);
+    for id in expired {
+        bench.add_partition(id, 1);
+        bench.append_to(id, EntryKind::Batch, stream::batch::patch(&batch, 0, 1).unwrap());
+        bench.append_to(id, EntryKind::Command, PartitionCommand::StartAt(1).encode());
+        archiver.on_records_deleted(id);
+    }
+    for jobs_max in [1, 2] {
+        archiver.drive(&bench.cx(), &ArchiverInput { jobs_max, ..ONE_JOB });
+        assert_eq!(archiver.archiving(), expired[..jobs_max]);
+    }
 }
 
 #[test]
