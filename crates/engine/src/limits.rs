@@ -28,7 +28,7 @@ pub const PRODUCERS_BUSY_SHARE: u64 = 32;
 /// Beside busy producers, the archiver's jobs halve with each such part of a segment that the backlog may still grow by.
 pub const ARCHIVER_HALVING_SHARE: u64 = 4;
 /// Waiting entries take memory, so beyond the length of a busy log, it lets only one more segment wait for so many groups.
-pub const ARCHIVER_GROUPS_PER_SEGMENT: u64 = 2_048;
+pub const ARCHIVER_GROUPS_PER_SEGMENT: u64 = 512;
 /// Even a small archive file costs several syncs and inodes, so a busy log gives each partition time to gather this part of a segment.
 pub const ARCHIVE_GROUP_SHARE: u64 = 8;
 /// The scrubber reads so many bytes at once.

@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn the_archiver_has_all_its_jobs_before_producers_wait() {
-        for (groups, limit) in [(64, 12), (200, 16), (1_000, 16), (10_000, 20)] {
+        for (groups, limit) in [(64, 12), (200, 16), (1_000, 17), (10_000, 35)] {
             let log = |count: u64| LogState { file_bytes: 20 * count, entry_bytes: 10 * count, groups, ..LONG };
             let jobs = |count| after(count, &log(count)).archiver_jobs(&log(count), Mono(0));
             assert_eq!([limit - 2, limit - 1, limit].map(jobs), [1, 2, ARCHIVER_JOBS_MAX], "{groups} groups");
