@@ -16,6 +16,8 @@ producer = Producer(
         "on_delivery": lambda error, _: failures.extend([error] if error else []),
     }
 )
+# If it connects before the first record names the topic, librdkafka waits a second to look it up (its issue 3202).
+producer.list_topics(topic, timeout=30)
 value = os.urandom(int(size) // 2).hex().encode()
 left = int(count)
 while left:
