@@ -15,7 +15,9 @@ use crate::batch::BatchError;
 use crate::index::{BatchIndex, Place};
 use crate::limits::FETCH_BATCHES_MAX;
 use crate::tier::Tier;
-use crate::{AbortedTransaction, ArchivedRange, BatchHeader, CommittedBatch, TransactionIndex, Update, scan};
+use crate::{
+    AbortedTransaction, ArchiveChange, ArchivedRange, BatchHeader, CommittedBatch, TransactionIndex, Update, scan,
+};
 
 /// One partition as its readers on this node see it.
 #[derive(Clone, Debug)]
@@ -26,7 +28,8 @@ pub struct Reader {
     local_start: i64,
     tier: Option<Arc<Tier>>,
     last_index: u64,
-    archived: Vec<ArchivedRange>,
+    /// The compacted ranges come first.
+    archived: VecDeque<ArchivedRange>,
     /// Below this offset only the archive knows which records are left.
     compacted_below: i64,
     /// Batches in the log, and perhaps the last ones in the archive.
@@ -52,6 +55,8 @@ pub enum UpdateError {
     Index { found: u64, last: u64 },
     #[error("the high watermark moves to {found}, but the committed batches reach to {end}")]
     HighWatermark { found: i64, end: i64 },
+    #[error("{kept} ranges of the archive are to stay, but only {known} are known")]
+    Archive { kept: usize, known: usize },
 }
 
 /// Which records a consumer wants (its `isolation.level`).
@@ -177,7 +182,7 @@ impl Reader {
             local_start: 0,
             tier: None,
             last_index: 0,
-            archived: Vec::new(),
+            archived: VecDeque::new(),
             compacted_below: 0,
             index: BatchIndex::default(),
             tail: VecDeque::new(),
@@ -195,11 +200,8 @@ impl Reader {
         if let Some(next) = update.reset {
             *self = Reader { high_watermark: next, ..Reader::with_tail(self.tail_bytes_max) };
         }
-        if let Some(archived) = update.archived {
-            self.index.forget_below(archived.last().map_or(0, |it| it.next_offset));
-            let compacted = archived.iter().rfind(|range| range.compacted).map_or(0, |range| range.next_offset);
-            self.compacted_below = self.compacted_below.max(compacted);
-            self.archived = archived;
+        if let Some(change) = update.archived {
+            self.change_archive(change)?;
         }
         for batch in update.committed {
             self.push(batch)?;
@@ -228,6 +230,22 @@ impl Reader {
             self.tail.back().is_none_or(|newest| newest.last_offset + 1 == self.high_watermark),
             "the batches in memory end at the high watermark"
         );
+        Ok(())
+    }
+
+    fn change_archive(&mut self, ArchiveChange { kept, added }: ArchiveChange) -> Result<(), UpdateError> {
+        let known = self.archived.len();
+        let gone = known.checked_sub(kept).ok_or(UpdateError::Archive { kept, known })?;
+        let compacted = added.iter().rfind(|range| range.compacted).map_or(0, |range| range.next_offset);
+        self.compacted_below = self.compacted_below.max(compacted);
+        if kept == 0 {
+            // Most partitions have few files, for which this leaves no spare capacity.
+            self.archived = added.into();
+        } else {
+            self.archived.drain(..gone);
+            self.archived.extend(added);
+        }
+        self.index.forget_below(self.archived.back().map_or(0, |range| range.next_offset));
         Ok(())
     }
 
@@ -305,7 +323,7 @@ impl Reader {
         Stability {
             last_stable_offset: self.last_stable_offset(),
             compacted_below: self.compacted_below,
-            compacted_bytes: self.archived.iter().filter(|range| range.compacted).map(|range| range.bytes).sum(),
+            compacted_bytes: self.archived.iter().take_while(|range| range.compacted).map(|range| range.bytes).sum(),
         }
     }
 

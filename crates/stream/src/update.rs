@@ -23,8 +23,16 @@ pub struct Update {
     pub committed: Vec<CommittedBatch>,
     /// Batches up to this Raft index are not kept in memory.
     pub evict_through: u64,
-    /// What the archive holds, if that changed.
-    pub archived: Option<Vec<ArchivedRange>>,
+    pub archived: Option<ArchiveChange>,
+}
+
+/// What has changed in the archive. It names only the new ranges, so that it does not grow with the partition.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ArchiveChange {
+    /// So many of the newest ranges stay. The older ones are gone.
+    pub kept: usize,
+    /// These follow them.
+    pub added: Vec<ArchivedRange>,
 }
 
 /// Entries of the partition that lie together in the archive.

@@ -208,9 +208,11 @@ impl Replicas {
                 CleanerEffect::Work(work) => self.tell(News::Effect(Effect::Work(work))),
                 CleanerEffect::AppendEntry(group) => self.want_entry(group),
                 CleanerEffect::Finished { group, archived, expired_below } => {
-                    if let Some(partition) = self.partition_mut(group).filter(|_| !planted(Plant::AbortsOutliveMarkers))
-                    {
-                        partition.state.forget_aborted_below(expired_below);
+                    if let Some(partition) = self.partition_mut(group) {
+                        partition.on_files_replaced();
+                        if !planted(Plant::AbortsOutliveMarkers) {
+                            partition.state.forget_aborted_below(expired_below);
+                        }
                     }
                     self.upkeep.sweep.request();
                     self.shorten_log(group, *archived);

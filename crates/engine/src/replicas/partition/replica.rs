@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use archive::{ArchiveFile, LostRecords};
 use base::Mono;
-use stream::{ArchivedRange, CommittedBatch, Partition, Update};
+use stream::{ArchiveChange, ArchivedRange, CommittedBatch, Partition, Update};
 
 use super::archived::Archived;
 use super::compacted::Compacted;
@@ -64,6 +64,8 @@ pub(crate) struct PartitionReplica {
     pub coordinating: Option<Box<Coordinating>>,
     /// The changes that readers have not been told yet.
     update: Update,
+    /// Readers know the archive files that end at or before this entry.
+    announced_through: Option<u64>,
 }
 
 impl PartitionReplica {
@@ -82,6 +84,7 @@ impl PartitionReplica {
             looked: None,
             coordinating: None,
             update: Update { reset: Some(0), ..Update::default() },
+            announced_through: None,
         }
     }
 
@@ -127,6 +130,12 @@ impl PartitionReplica {
     pub fn reset(&mut self, state: Partition) {
         self.update = Update { reset: Some(state.next_offset()), ..Update::default() };
         self.state = state;
+        self.on_files_replaced();
+    }
+
+    /// Makes the next [`Self::on_archived`] tell readers of all files.
+    pub fn on_files_replaced(&mut self) {
+        self.announced_through = None;
     }
 
     pub fn on_committed(&mut self, batch: CommittedBatch) {
@@ -145,7 +154,7 @@ impl PartitionReplica {
     /// Takes note that the entries up to `archived` are deleted or in these files.
     pub fn on_archived(&mut self, archived: Archived, files: &[ArchiveFile]) {
         let begins = archived.origin.meta.index + 1;
-        let first = files.iter().find(|file| !file.is_compacted());
+        let first = files.get(files.partition_point(ArchiveFile::is_compacted));
         debug_assert!(first.is_none_or(|first| first.first == begins), "entries {begins} on are missing");
         let range = |file: &ArchiveFile| ArchivedRange {
             first: file.first,
@@ -155,7 +164,8 @@ impl PartitionReplica {
             bytes: file.stored_bytes(),
             compacted: file.is_compacted(),
         };
-        self.update.archived = Some(files.iter().map(range).collect());
+        let kept = files.partition_point(|file| self.announced_through.is_some_and(|last| file.last <= last));
+        self.update.archived = Some(ArchiveChange { kept, added: files[kept..].iter().map(range).collect() });
         self.lost_in_wal.retain(|index| *index > archived.meta.index);
         self.outlines.forget_through(archived.meta.index);
         self.spans.forget_below(archived.partition.next_offset());
@@ -166,6 +176,9 @@ impl PartitionReplica {
 
     pub fn take_update(&mut self) -> Update {
         let mut update = std::mem::take(&mut self.update);
+        if let Some(newest) = update.archived.as_ref().and_then(|change| change.added.last()) {
+            self.announced_through = Some(newest.last);
+        }
         update.leader_epoch = self.state.leading().and_then(|term| self.state.leader_epoch(term));
         update.high_watermark = self.state.next_offset();
         update.log_start_offset = self.state.local_start_offset();

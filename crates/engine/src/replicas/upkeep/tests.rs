@@ -25,6 +25,9 @@ struct Bench {
     metadata: Metadata,
     groups: BTreeMap<GroupId, Group>,
     pulls: Pulls,
+    /// The last checkpoint, with its amendments.
+    checkpoint: Vec<u8>,
+    amendments: usize,
 }
 
 impl Bench {
@@ -58,6 +61,8 @@ impl Bench {
             metadata,
             groups,
             pulls: Pulls::default(),
+            checkpoint: Vec::new(),
+            amendments: 0,
         };
         let record = Record { key: Some("key".into()), value: Some("value".into()), ..Record::default() };
         let batch = stream::encode_batch(&[record], None).unwrap();
@@ -70,7 +75,20 @@ impl Bench {
         Context { journal: &wal.journal, archive, config, metadata, groups, pulls }
     }
 
+    fn partition(&mut self) -> &mut PartitionReplica {
+        self.groups.get_mut(&ID).and_then(Group::as_partition_mut).unwrap()
+    }
+
     fn store(&mut self, op: StorageOp) {
+        match &op {
+            StorageOp::Checkpoint(whole) => (self.checkpoint, self.amendments) = (whole.state.to_vec(), 0),
+            StorageOp::AmendCheckpoint(amendment) => {
+                self.checkpoint.resize(self.checkpoint.len().next_multiple_of(journal::BLOCK_BYTES as usize), 0);
+                self.checkpoint.extend_from_slice(&amendment.state);
+                self.amendments += 1;
+            }
+            _ => {}
+        }
         op.carry_out(ID, &mut self.wal.journal, &mut self.archive, &mut self.reads);
     }
 
@@ -78,13 +96,15 @@ impl Bench {
         for effect in effects {
             match effect {
                 ArchiverEffect::Storage(_, op) => self.store(op),
-                ArchiverEffect::Finished(_, archived) => {
-                    let partition = self.groups.get_mut(&ID).and_then(Group::as_partition_mut).unwrap();
-                    partition.on_archived(*archived, self.archive.files(ID));
-                }
+                ArchiverEffect::Finished(_, archived) => self.on_archived(*archived),
                 _ => {}
             }
         }
+    }
+
+    fn on_archived(&mut self, archived: Archived) {
+        let files = self.archive.files(ID).to_vec();
+        self.partition().on_archived(archived, &files);
     }
 
     fn add_partition(&mut self, id: GroupId, applied: u64) {
@@ -255,18 +275,21 @@ fn retention_waits_for_an_allowed_job() {
     }
 }
 
-#[test]
-fn a_pass_waits_for_the_clock_the_archiver_and_the_followers() {
-    let mut bench = Bench::new();
-    let mut cleaner = Cleaner::default();
-    let ready = || CleanerInput {
+fn ready() -> CleanerInput {
+    CleanerInput {
         now: Now::default(),
         check: Millis(0),
         is_clock_confirmed: true,
         archiving: Vec::new(),
         is_archiver_paused: false,
         replicated_through: Some(11),
-    };
+    }
+}
+
+#[test]
+fn a_pass_waits_for_the_clock_the_archiver_and_the_followers() {
+    let mut bench = Bench::new();
+    let mut cleaner = Cleaner::default();
     assert!(bench.clean(&mut cleaner, &CleanerInput { is_clock_confirmed: false, ..ready() }).is_none());
     assert!(matches!(bench.clean(&mut cleaner, &ready()), Some(CleanerEffect::Archive(ID))));
     assert_eq!(bench.archive(&mut requested(), None), [(2, 11)]);
@@ -276,6 +299,62 @@ fn a_pass_waits_for_the_clock_the_archiver_and_the_followers() {
     assert!(cleaner.on_piece_read(&bench.cx(), 99, None).is_empty(), "another pass's failure has ended this one");
     assert!(matches!(bench.clean(&mut cleaner, &ready()), Some(CleanerEffect::Finished { .. })));
     assert_eq!(bench.archive.files(ID)[0].batch_bytes, bytes / 10);
+}
+
+impl Bench {
+    /// Archives one more entry in a file of its own.
+    fn add_file(&mut self) {
+        self.append(EntryKind::Noop, Bytes::new());
+        self.archive(&mut requested(), None);
+    }
+
+    /// Makes the WAL long enough for a job, and checks that job's checkpoint. A requested one would be whole.
+    fn fill_and_archive(&mut self) {
+        let data = Bytes::from(vec![0; self.config.segment_bytes as usize / 4]);
+        (0..12).for_each(|_| self.append(EntryKind::Noop, data.clone()));
+        self.wal.idle();
+        self.archive(&mut Archiver::default(), None);
+        let (_, files) = Archived::read(&self.checkpoint.clone().into()).unwrap();
+        assert_eq!(files, self.archive.files(ID));
+    }
+
+    /// What readers learn next: how many files they keep, and the last entries of the new ones.
+    fn announced(&mut self) -> (usize, Vec<u64>) {
+        let change = self.partition().take_update().archived.expect("the archive has changed");
+        (change.kept, change.added.iter().map(|range| range.last).collect())
+    }
+}
+
+#[test]
+fn readers_learn_only_of_new_files_unless_the_old_ones_are_replaced() {
+    let mut bench = Bench::new();
+    bench.add_file();
+    assert_eq!(bench.announced(), (0, vec![12]));
+    bench.add_file();
+    assert_eq!(bench.announced(), (1, vec![13]));
+    bench.add_file();
+    bench.add_file();
+    assert_eq!(bench.announced(), (2, vec![14, 15]));
+    let archived = *bench.partition().archived.clone().unwrap();
+    bench.partition().reset(archived.partition.clone());
+    bench.on_archived(archived);
+    assert_eq!(bench.announced(), (0, vec![12, 13, 14, 15]));
+}
+
+#[test]
+fn a_compacted_partition_gets_a_whole_checkpoint_after_a_pass_and_amendments_then() {
+    let mut bench = Bench::new();
+    bench.archive(&mut requested(), None);
+    let Some(CleanerEffect::Finished { archived, .. }) = bench.clean(&mut Cleaner::default(), &ready()) else {
+        panic!("the pass has not finished")
+    };
+    bench.on_archived(*archived);
+    let amendments = [(); 3].map(|()| {
+        bench.fill_and_archive();
+        bench.amendments
+    });
+    assert!(bench.archive.files(ID)[0].is_compacted());
+    assert_eq!(amendments, [0, 1, 2]);
 }
 
 impl Bench {

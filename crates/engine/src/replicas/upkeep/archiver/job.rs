@@ -143,9 +143,7 @@ impl Job {
             start_offset: if may_delete { partition.start_offset() } else { 0 },
             retain_from: archived.meta.index + 1,
             // Compaction replaces files, which an amendment cannot express.
-            may_amend: cx.metadata.cluster_version >= ClusterVersion::V5
-                && archived.origin.compacted.is_none()
-                && !cx.archive.has_replaced(id),
+            may_amend: cx.metadata.cluster_version >= ClusterVersion::V5 && !cx.archive.has_replaced(id),
             previous: archived.meta.index,
             archived,
             file_bytes_max: Retention::of(&cx.settings(id))
