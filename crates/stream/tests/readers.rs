@@ -7,8 +7,8 @@ use base::SplitMix64;
 use bytes::Bytes;
 use stream::limits::FETCH_BATCHES_MAX;
 use stream::{
-    BatchError, BatchHeader, CommittedBatch, FetchPlan, Isolation, ListOffset, ListQuery, Reader, Record, Update,
-    UpdateError, batch, check_records, encode_batch,
+    ArchiveChange, ArchivedRange, BatchError, BatchHeader, CommittedBatch, FetchPlan, Isolation, ListOffset, ListQuery,
+    Reader, Record, Update, UpdateError, batch, check_records, encode_batch,
 };
 
 const TAIL_BYTES: usize = 1 << 20;
@@ -312,4 +312,41 @@ fn what_cannot_be_looked_into_is_answered_by_batch() {
         assert_eq!(Reader::look_into(ListQuery::Timestamp(90_000), &batch), Ok((7_000, 1_000)), "{what}");
         assert_eq!(Reader::look_into(ListQuery::MaxTimestamp, &batch), Ok((7_099, 200_000)), "{what}");
     }
+}
+
+#[test]
+fn changes_of_the_archive_add_up() {
+    // Each range has ten entries of one record.
+    let range = |number: u64| ArchivedRange {
+        first: 10 * number,
+        last: 10 * number + 9,
+        next_offset: 10 * number.cast_signed() + 10,
+        max_timestamp: 0,
+        bytes: 100,
+        compacted: false,
+    };
+    let change = |kept, added: &[ArchivedRange]| Update {
+        high_watermark: 40,
+        archived: Some(ArchiveChange { kept, added: added.to_vec() }),
+        ..Update::default()
+    };
+    let first_entries = |reader: &Reader| {
+        [5, 15, 25, 35].map(|offset| match reader.plan_read(Isolation::ReadUncommitted, offset, 100, true) {
+            FetchPlan::ReadLog { low, .. } => Some(low),
+            _ => None,
+        })
+    };
+    let mut reader = Reader::new();
+    reader.apply(Update { reset: Some(40), ..change(0, &[range(0), range(1)]) }).unwrap();
+    reader.apply(change(2, &[range(2), range(3)])).unwrap();
+    assert_eq!(first_entries(&reader), [Some(0), Some(10), Some(20), Some(30)]);
+
+    reader.apply(Update { log_start_offset: 10, ..change(3, &[]) }).unwrap();
+    assert_eq!(first_entries(&reader), [None, Some(10), Some(20), Some(30)]);
+    assert_eq!(reader.apply(change(4, &[])), Err(UpdateError::Archive { kept: 4, known: 3 }));
+
+    let compacted = ArchivedRange { first: 10, compacted: true, ..range(2) };
+    reader.apply(Update { log_start_offset: 10, ..change(0, &[compacted, range(3)]) }).unwrap();
+    assert_eq!(first_entries(&reader), [None, Some(10), Some(10), Some(30)]);
+    assert_eq!((reader.compacted_below(), reader.stability().compacted_bytes), (30, 100));
 }
