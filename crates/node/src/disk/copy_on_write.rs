@@ -6,9 +6,11 @@
 //! files lack the mark, so the node also holds a reserve that it gives up when the WAL cannot be written.
 
 use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::os::fd::OwnedFd;
+use std::path::Path;
 
-use rustix::fs::{FallocateFlags, IFlags, fallocate, ioctl_getflags, ioctl_setflags};
+use parking_lot::Mutex;
+use rustix::fs::{FallocateFlags, IFlags, Mode, OFlags, fallocate, ioctl_getflags, ioctl_setflags};
 
 pub(crate) const BTRFS: u32 = 0x9123_683e;
 const RESERVE_BYTES: u64 = 32 << 20;
@@ -23,26 +25,34 @@ pub(super) fn overwrite_in_place(dir: &Path) -> std::io::Result<()> {
     Ok(ioctl_setflags(&dir, ioctl_getflags(&dir)? | IFlags::NOCOW)?)
 }
 
-fn reserve_in(dir: &Path) -> PathBuf {
-    dir.join("reserve")
-}
+/// Space for the WAL of a full disk. Its file has no name, because a snapshot keeps the space of every file that has one.
+#[derive(Default)]
+pub(super) struct Reserve(Mutex<Option<OwnedFd>>);
 
-/// Takes the reserve if the disk has room for it twice. A node works without one too.
-pub(super) fn take_reserve(dir: &Path) {
-    let has_room =
-        || rustix::fs::statvfs(dir).is_ok_and(|it| it.f_bavail.saturating_mul(it.f_frsize) >= 2 * RESERVE_BYTES);
-    let is_taken = || reserve_in(dir).metadata().is_ok_and(|it| it.len() == RESERVE_BYTES);
-    if is_btrfs(dir)
-        && !is_taken()
-        && has_room()
-        && let Ok(file) = File::create(reserve_in(dir))
-    {
-        let _ = fallocate(&file, FallocateFlags::empty(), 0, RESERVE_BYTES);
+impl Reserve {
+    /// Takes the reserve if the disk has room for it twice. A node works without one too.
+    pub(super) fn take(&self, dir: &Path) {
+        let has_room =
+            || rustix::fs::statvfs(dir).is_ok_and(|it| it.f_bavail.saturating_mul(it.f_frsize) >= 2 * RESERVE_BYTES);
+        let mut held = self.0.lock();
+        if held.is_none()
+            && is_btrfs(dir)
+            && has_room()
+            && let Ok(file) = rustix::fs::open(dir, OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC, Mode::empty())
+            && fallocate(&file, FallocateFlags::empty(), 0, RESERVE_BYTES).is_ok()
+        {
+            *held = Some(file);
+        }
+    }
+
+    pub(super) fn release(&self, dir: &Path) {
+        if self.0.lock().take().is_some() {
+            tracing::warn!(dir = %dir.display(), "the disk is full: the node gives up its reserve, so that data can be deleted");
+        }
     }
 }
 
-pub(super) fn release_reserve(dir: &Path) {
-    if std::fs::remove_file(reserve_in(dir)).is_ok() {
-        tracing::warn!(dir = %dir.display(), "the disk is full: the node gives up its reserve, so that data can be deleted");
-    }
+/// Removes the file in which versions up to 0.3 keep their reserve.
+pub(super) fn remove_named_reserve(dir: &Path) {
+    let _ = std::fs::remove_file(dir.join("reserve"));
 }

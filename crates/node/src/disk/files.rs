@@ -18,6 +18,7 @@ use rustix::buffer::spare_capacity;
 use rustix::fs::{Advice, fadvise};
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 
+use super::copy_on_write::Reserve;
 use super::direct::{self, BLOCK, Parts};
 use super::turns::{Rounds, SharedSyncs};
 
@@ -46,6 +47,7 @@ pub(crate) struct Files {
     open_segment: AtomicU64,
     pub(super) rounds: Rounds,
     pub(super) dir_syncs: SharedSyncs,
+    pub(super) reserve: Reserve,
 }
 
 impl Files {
@@ -58,6 +60,7 @@ impl Files {
             open_segment: 0.into(),
             rounds: Rounds::default(),
             dir_syncs: SharedSyncs::default(),
+            reserve: Reserve::default(),
         }
     }
 

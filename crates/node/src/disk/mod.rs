@@ -131,11 +131,12 @@ impl Disk {
         {
             tracing::warn!(%error, dir = %dir.display(), "cannot turn copy-on-write off: run `chattr +C` on this directory");
         }
-        copy_on_write::take_reserve(dir);
         if let Some(warning) = large_sector_warning(dir) {
             tracing::warn!("{warning}");
         }
         let files = Arc::new(Files::of(dir));
+        copy_on_write::remove_named_reserve(dir);
+        files.reserve.take(dir);
         let disk = Disk {
             rings: Arc::default(),
             rounds: Lane::new(files.clone(), done.clone(), registry),
@@ -264,10 +265,10 @@ impl Lane {
                     DiskOpKind::Write { file: FileId::Wal(_) | FileId::WITNESS, .. } | DiskOpKind::Remove { .. },
                     Err(DiskError::Full),
                 ) => {
-                    copy_on_write::release_reserve(&self.files.dir);
+                    self.files.reserve.release(&self.files.dir);
                 }
                 (DiskOpKind::Create { file: FileId::Spare(_), .. } | DiskOpKind::Allocate { .. }, Ok(_)) => {
-                    copy_on_write::take_reserve(&self.files.dir)
+                    self.files.reserve.take(&self.files.dir)
                 }
                 _ => {}
             }
