@@ -10,8 +10,9 @@ pub const HEARTBEAT_INTERVAL_MAX: Millis = Millis(500);
 pub const ELECTION_TIMEOUT_TOLD_MAX: Millis = Millis(5_000);
 /// So many heartbeats fit into the least election timeout, or a lost one or two would end a leadership.
 pub const HEARTBEATS_PER_ELECTION_MIN: u64 = 4;
-/// Kept free in the data directory for the few bytes that a node must write to start on a full disk.
-pub const DATA_DIR_RESERVE_BYTES: usize = 64 << 10;
+/// Kept free in the data directory for the few bytes that a node must write to start on a full disk. XFS creates no
+/// file with less than about 256 KiB free.
+pub const DATA_DIR_RESERVE_BYTES: usize = 1 << 20;
 /// Groups by themselves in one node's `GET /metrics`, those without a leader and those with the highest terms first; the
 /// rest are in the totals.
 pub const METRICS_GROUPS_MAX: u32 = 2_000;

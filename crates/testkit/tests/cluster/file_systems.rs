@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use testkit::{Cluster, FileSystem, Folder, LoopDisk, Shell, Start, wait_until};
+use testkit::{Cluster, FileSystem, Folder, LoopDisk, Node, Shell, Start, wait_until};
 
 use crate::support::PATIENCE;
 
@@ -12,6 +12,12 @@ const COMPARE: &str = "$K -C -q -e -t slow | cmp - sent";
 const WRITE: &str = "for turn in $(seq 10); do
     $K -P -t busy < expiring; head -c 750000 /dev/urandom | base64 -w 99999 | tee -a sent | $K -P -t slow
 done";
+
+fn restart(node: &mut Node) -> anyhow::Result<()> {
+    node.kill()?;
+    node.start(&Start::Up)?;
+    node.wait_ready(PATIENCE)
+}
 
 fn holds_on(file_system: FileSystem) {
     Folder::scenario(&format!("{file_system:?}"), |folder| {
@@ -41,14 +47,22 @@ fn holds_on(file_system: FileSystem) {
             shell.run("used; test $(used) -lt $(($(cat empty) + 120)) && ! grep -r -l personal- disk/node1")
         })?;
 
-        shell.run("muster topic create big; $K -P -t big < expiring")?;
-        if file_system == FileSystem::Btrfs {
-            // After a snapshot, even overwriting needs space.
-            shell.run("btrfs subvolume snapshot disk disk/snapshot")?;
+        for restarts_when_full in [false, true] {
+            shell.run("muster topic create big; $K -P -t big < expiring")?;
+            if file_system == FileSystem::Btrfs {
+                // After a snapshot, even overwriting needs space.
+                shell.run(&format!("btrfs subvolume snapshot disk disk/snapshot-{restarts_when_full}"))?;
+            }
+            shell.run("for n in 1 2 3; do dd if=/dev/zero of=disk/filler$n bs=64k conv=fsync || sync -f disk; done")?;
+            if restarts_when_full {
+                restart(node)?;
+            }
+            shell.run(&format!("muster --deadline 60s topic delete big; {COMPARE}; rm disk/filler?"))?;
+            shell.run(&format!("echo last | tee -a sent | $K -P -t slow; {COMPARE}; sync -f disk"))?;
+            // The node takes a new reserve when it starts.
+            restart(node)?;
         }
-        shell.run("for n in 1 2 3; do dd if=/dev/zero of=disk/filler$n bs=64k conv=fsync || sync -f disk; done")?;
-        shell.run(&format!("muster --deadline 60s topic delete big; {COMPARE}; rm disk/filler?"))?;
-        shell.run(&format!("echo last | tee -a sent | $K -P -t slow; {COMPARE}")).map(drop)
+        shell.run(COMPARE).map(drop)
     });
 }
 
