@@ -111,7 +111,7 @@ impl Coordinator {
             self.propose(command, Proposal::Change { group: group.clone(), replies });
         } else {
             self.send_all(replies);
-            self.forget_consumers_of_others(view, &group);
+            self.forget_consumers_if_none(view, &group);
         }
         self.arm(&group);
     }
@@ -125,10 +125,7 @@ impl Coordinator {
     /// What was decided is in the tables.
     pub(super) fn changed(&mut self, view: &View<'_>, name: &str, replies: Vec<(Ticket, GroupsReply)>) {
         self.send_all(replies);
-        let is_empty = view.groups.consumer_group(name).is_none_or(|group| group.members().is_empty());
-        if is_empty {
-            self.forget_consumers(name);
-        }
+        self.forget_consumers_if_none(view, name);
         self.arm(name);
         // It may have been moved, one way or the other.
         self.forget_classic(name);
@@ -159,14 +156,14 @@ impl Coordinator {
             live.topics = SeenTopics::default();
             live.sessions.retry(view.now.mono.plus(GROUP_WRITE_RETRY));
         }
-        self.forget_consumers_of_others(view, name);
+        self.forget_consumers_if_none(view, name);
         self.arm(name);
         self.settle(name);
     }
 
-    /// Nobody has joined after all, and the group is not of this kind.
-    fn forget_consumers_of_others(&mut self, view: &View<'_>, name: &str) {
-        if view.groups.consumer_group(name).is_none() {
+    /// A group without members of this kind may become a classic one, whose timer this state would take for its own.
+    fn forget_consumers_if_none(&mut self, view: &View<'_>, name: &str) {
+        if view.groups.consumer_group(name).is_none_or(|group| group.members().is_empty()) {
             self.forget_consumers(name);
         }
     }

@@ -186,3 +186,14 @@ fn members_that_wait_for_others_join_the_moved_group() {
     assert_eq!(world.error(old), GroupError::RebalanceInProgress);
     assert_eq!(world.error(new), GroupError::UnknownMemberId, "he joins again as a new one");
 }
+
+#[test]
+fn classic_members_take_over_after_the_last_member_has_left_twice() {
+    let mut world = World::new();
+    let mut carl = reader("carl");
+    world.beat(&mut carl).expect("joined");
+    world.leave_with(&mut carl, -1).expect("left");
+    assert_eq!(world.leave_with(&mut carl, -1), Err(GroupError::UnknownMemberId));
+    world.stable([consumer("ann"), consumer("ben")]);
+    assert_eq!((kind(&mut world), world.state()), (GroupKind::Classic, Some(GroupState::Stable)));
+}
