@@ -117,7 +117,7 @@ impl Replicas {
         }
         match (self.reads.end(token), result) {
             (Some(ReadFor::Replay(group)), Ok(entries)) => self.steps.push_back(Step::Replay(group, entries.into())),
-            (Some(ReadFor::Replay(group)), Err(error)) if self.groups.contains_key(&group) => {
+            (Some(ReadFor::Replay(group)), Err(error)) if self.is_recovering(group) => {
                 self.fatal(format!("group {group} cannot be recovered: {error}"));
             }
             (Some(ReadFor::Raft { group, token }), result) => {
@@ -164,6 +164,7 @@ impl Replicas {
         }
         match (reader, result) {
             (Some(ReadFor::Scrubber(_)), result) => self.on_checkpoint_scrubbed(result.ok()),
+            (Some(ReadFor::Load { group, .. }), _) if !self.is_recovering(group) => {}
             (Some(ReadFor::Load { group, loaded }), Ok(part)) => self.load_part(group, loaded, &part, now),
             (Some(ReadFor::Load { group, .. }), Err(error)) => {
                 self.fatal(format!("the checkpoint of group {group} cannot be read: {error}"));

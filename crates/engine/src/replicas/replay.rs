@@ -16,6 +16,11 @@ use super::raft_io::Step;
 use super::reads::ReadFor;
 
 impl Replicas {
+    /// Whether a replica still waits for its checkpoint or its log. It may have been removed since a read began.
+    pub(super) fn is_recovering(&self, group: GroupId) -> bool {
+        self.groups.get(&group).is_some_and(|it| matches!(it.stage, GroupStage::Replay { .. }))
+    }
+
     pub(super) fn load_checkpoint(&mut self, group: GroupId, total: u64) {
         // A growing buffer would copy its contents again and again.
         self.load_next(group, Vec::with_capacity(usize::try_from(total).unwrap_or_default()));
