@@ -67,12 +67,24 @@ fn five_hundred_seeds_with_every_fault_break_no_invariant() {
 #[ignore = "part of make test-long"]
 fn flipped_bits_are_repaired_or_stop_their_node() {
     // Among other faults, a cluster can seldom spare a node, so few bits flip.
-    let cfg = SimConfig { seconds: 8, faults: FaultSet([Fault::BitRot].into()), ..SimConfig::new(1) };
-    let sweep = sweep(&cfg, 40, cores(), false);
-    assert_clean(&cfg, &sweep);
-    let stats = &sweep.stats;
-    assert!(stats.marks.contains_key(&Mark::DamageRepaired), "nothing was repaired:\n{stats}");
-    assert!(stats.retired > 0 && stats.faults.contains_key("bit-rot-undone"), "no node stopped:\n{stats}");
+    let (mut repaired, mut retired, mut undone) = (false, false, false);
+    // Nearly all damage is repaired: about one run in eighty stops a node.
+    for first in (1..1_000).step_by(40) {
+        let cfg = SimConfig { seconds: 8, faults: FaultSet([Fault::BitRot].into()), ..SimConfig::new(first) };
+        let sweep = sweep(&cfg, 40, cores(), false);
+        assert_clean(&cfg, &sweep);
+        repaired |= sweep.stats.marks.contains_key(&Mark::DamageRepaired);
+        retired |= sweep.stats.retired > 0;
+        undone |= sweep.stats.faults.contains_key("bit-rot-undone");
+        if retired && undone {
+            break;
+        }
+    }
+    assert!(repaired, "nothing was repaired");
+    assert!(
+        retired && undone,
+        "a node stopped for good: {retired}; a node stopped until its bit flipped back: {undone}"
+    );
 }
 
 #[test]
