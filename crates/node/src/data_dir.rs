@@ -301,12 +301,10 @@ impl DataDir {
 
     /// Keeps a little space for the record, so that a node can start on a full disk.
     fn fill_reserve(&self) {
-        let path = self.reserve_path();
-        let filled = std::fs::metadata(&path).is_ok_and(|found| found.len() == DATA_DIR_RESERVE_BYTES as u64);
-        // A disk that is full already has nothing to keep; the next start tries again.
-        if !filled && std::fs::write(&path, vec![0; DATA_DIR_RESERVE_BYTES]).is_err() {
-            let _ = std::fs::remove_file(&path);
-        }
+        let Ok(mut file) = OpenOptions::new().append(true).create(true).open(self.reserve_path()) else { return };
+        let held = file.metadata().map_or(0, |it| it.len() as usize);
+        // A full disk leaves it short, and the next start continues.
+        let _ = file.write_all(&vec![0; DATA_DIR_RESERVE_BYTES.saturating_sub(held)]);
     }
 
     fn reserve_path(&self) -> PathBuf {
@@ -453,6 +451,18 @@ fn replace_file(dir: &Path, name: &str, bytes: &[u8]) -> std::io::Result<()> {
 mod tests {
     use super::*;
     use crate::fixtures::Fixtures;
+
+    #[test]
+    fn a_short_reserve_is_extended_without_giving_up_its_space() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("reserve");
+        std::fs::write(&path, [1; 64 << 10]).expect("writes");
+        for _ in 0..2 {
+            drop(DataDir::open(dir.path()).expect("opens"));
+            let reserve = std::fs::read(&path).expect("there");
+            assert_eq!((reserve.len(), reserve[0]), (DATA_DIR_RESERVE_BYTES, 1));
+        }
+    }
 
     #[test]
     fn the_encoding_of_the_record() {

@@ -51,8 +51,3 @@ impl Reserve {
         }
     }
 }
-
-/// Removes the file in which versions up to 0.3 keep their reserve.
-pub(super) fn remove_named_reserve(dir: &Path) {
-    let _ = std::fs::remove_file(dir.join("reserve"));
-}

@@ -135,7 +135,6 @@ impl Disk {
             tracing::warn!("{warning}");
         }
         let files = Arc::new(Files::of(dir));
-        copy_on_write::remove_named_reserve(dir);
         files.reserve.take(dir);
         let disk = Disk {
             rings: Arc::default(),
