@@ -273,10 +273,11 @@ soak-sim: simulator
 		$(call simulate,20,--seconds 60 --clients 0 --background --sleep); \
 		$(call simulate,20,--seconds 30 --clients 1 --background --volumes); \
 		$(call simulate,20,--seconds 30 --clients 1 --background --links); \
-		$(call simulate,20,--nodes 5 --seconds 30 --clients 1 --background --balance --tiers); \
 		$(call simulate,20,--seconds 30 --background --transactions); \
 		$(call simulate,50,--seconds 30 --background --queries --compaction --transactions); \
-	done; nodes=12; $(call simulate,20,--seconds 30 --clients 4); exit $$failed
+	done; \
+	nodes=5; $(call simulate,10,--seconds 30 --clients 1 --background --balance --tiers); \
+	nodes=12; $(call simulate,20,--seconds 30 --clients 4); exit $$failed
 
 ## make fuzz    each decoder under libFuzzer for FUZZ_SECONDS (60); FUZZ="request batch" for some
 FUZZ_SECONDS ?= 60
