@@ -26,7 +26,7 @@ pub struct Update {
     pub archived: Option<ArchiveChange>,
 }
 
-/// What has changed in the archive. It names only the new ranges, so that it does not grow with the partition.
+/// A change to the list of archived ranges. Ranges that stay are only counted, so a long list makes it no larger.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ArchiveChange {
     /// So many of the newest ranges stay. The older ones are gone.

@@ -318,7 +318,7 @@ impl Bench {
         assert_eq!(files, self.archive.files(ID));
     }
 
-    /// What readers learn next: how many files they keep, and the last entries of the new ones.
+    /// Takes the next update for readers. Returns the number of files that stay, and the last index of each new file.
     fn announced(&mut self) -> (usize, Vec<u64>) {
         let change = self.partition().take_update().archived.expect("the archive has changed");
         (change.kept, change.added.iter().map(|range| range.last).collect())
