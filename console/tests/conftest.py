@@ -29,7 +29,7 @@ expect.set_options(timeout=LIMIT_S * 1000)
 def pytest_collection_modifyitems(items):
     for item in items:
         if item.get_closest_marker("long") and not LONG:
-            item.add_marker(pytest.mark.skip(reason="part of make test-long"))
+            item.add_marker(pytest.mark.skip(reason="part of the long suite"))
 
 
 @pytest.fixture(scope="session")

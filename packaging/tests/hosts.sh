@@ -59,7 +59,7 @@ blocks() {
         /^```$/ { if (inside) print ":"; inside = skip = 0 }
         inside { sub(/ +# .*/, ""); printf "%s; ", $0 }
         /^```sh$/ { inside = !skip }' "$pages"/{install,networking,upgrading}.md \
-        <(sed -n '/^<!-- test: skip make test-packages/,/^```$/p' "$pages/backup-and-recovery.md" | grep -v '^<!--')
+        <(sed -n '/^<!-- test: skip make test WHAT=packages/,/^```$/p' "$pages/backup-and-recovery.md" | grep -v '^<!--')
 }
 
 # manual HOST TEXT: runs the block that contains TEXT.

@@ -256,7 +256,7 @@ runs_the_image() {
     says 1 'chroot bundle/rootfs muster sql "select upper(_value) from ci"' HELLO
 }
 
-# For `make test-hosts`, in place of all other steps.
+# For `make test WHAT=hosts`, in place of all other steps.
 runs_the_checks_of_a_host() {
     cp "$here/host" node1/opt/
     PATIENCE=1800 on 1 "./host tcg ${HOST_STEPS:-}" >&2

@@ -8,7 +8,7 @@ from cluster import started
 def pytest_collection_modifyitems(items):
     for item in items:
         if item.get_closest_marker("long") and not os.environ.get("TEST_LONG"):
-            item.add_marker(pytest.mark.skip(reason="part of make test-sql"))
+            item.add_marker(pytest.mark.skip(reason="part of the sql suite"))
 
 
 @pytest.fixture(scope="module")

@@ -24,7 +24,7 @@ struct Suite {
 }
 
 const SHORT_SOAK: &str =
-    "SOAK=--cold-starts 10 --load-minutes 1 --kills 5 --handovers 3 --restarts 2 --cuts 1 --starve-minutes 1";
+    "ARGS=--cold-starts 10 --load-minutes 1 --kills 5 --handovers 3 --restarts 2 --cuts 1 --starve-minutes 1";
 
 /// Those that share the build of `make test` come first.
 const SUITES: &[Suite] = &[
@@ -327,7 +327,7 @@ mod tests {
 
     #[test]
     fn no_suite_of_the_makefile_is_left_out() {
-        // `make test-long` includes the first, and the second only builds.
+        // `make test WHAT=long` includes the first, and the second only builds.
         let others = ["test-console", "test-programs", "test-all"];
         let makefile = std::fs::read_to_string(crate::root().join("Makefile")).unwrap();
         let targets: Vec<_> = makefile.lines().filter_map(|line| line.strip_prefix(".PHONY: ")).collect();

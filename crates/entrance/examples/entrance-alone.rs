@@ -1,4 +1,4 @@
-//! `entrance-alone HTTP HTTPS PEM SOCKET`: the entrance in front of one server on a Unix socket. `make bench-paths` measures it.
+//! `entrance-alone HTTP HTTPS PEM SOCKET`: the entrance in front of one server on a Unix socket. `make bench WHAT=paths` measures it.
 
 use std::sync::Arc;
 

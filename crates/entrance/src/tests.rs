@@ -207,7 +207,7 @@ fn a_websocket_outlasts_a_flood_of_idle_connections() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn slow_clients_time_out_while_a_slow_replica_is_waited_for() {
     run(async |mut bench| {
         let mut waiting = bench.send(GET).await;

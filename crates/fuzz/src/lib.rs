@@ -1,4 +1,4 @@
-//! A fuzz target for each decoder: it takes any bytes, and panics if a promise is broken. `make fuzz` runs them under libFuzzer,
+//! A fuzz target for each decoder: it takes any bytes, and panics if a promise is broken. `make test WHAT=fuzz` runs them under libFuzzer,
 //! and the test here on seeded mutations of their examples.
 
 mod batches;

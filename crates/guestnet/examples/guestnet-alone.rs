@@ -1,4 +1,4 @@
-//! `guestnet-alone SOCKET PORT`: the network of one guest with a published port, as a shim runs it. `make bench-paths` measures it.
+//! `guestnet-alone SOCKET PORT`: the network of one guest with a published port, as a shim runs it. `make bench WHAT=paths` measures it.
 
 use guestnet::{Config, Network};
 

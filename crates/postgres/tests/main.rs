@@ -1,4 +1,4 @@
-//! The order of the protocol's messages. `make test-sql` tries real clients and the real engine.
+//! The order of the protocol's messages. `make test WHAT=sql` tries real clients and the real engine.
 
 use std::sync::Arc;
 

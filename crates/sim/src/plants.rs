@@ -202,7 +202,7 @@ fn introduction(usual: &str) -> String {
          Mistakes are planted one at a time, to show that the simulator would find them. The tables say after how many \
          seeds\n(counted from 1) a check failed, and which one. docs/contribute/testing.md explains \
          how it works.\n\n\
-         `make plants` looks for all of them and writes this page. `make test` looks for those in the simulator's seams.\n\n\
+         `make test WHAT=plants` looks for all of them and writes this page. `make test` looks for those in the simulator's seams.\n\n\
          To see one again, set the faults that most of them need, and pass the last column to `muster-sim replay`:\n\n\
          ```\nUSUAL={usual}\n```\n\n"
     )
@@ -250,7 +250,7 @@ mod tests {
         assert!(!bypassed.has_succeeded() && bypassed.to_string().contains(jobs::TICKS), "{bypassed}");
     }
 
-    /// Only `make plants` knows the seeds, so this test compares the rest.
+    /// Only `make test WHAT=plants` knows the seeds, so this test compares the rest.
     #[test]
     fn the_page_says_what_this_version_would_write() {
         let usual = PAGE.lines().find_map(|line| line.strip_prefix("USUAL=")).expect("the page names the usual faults");

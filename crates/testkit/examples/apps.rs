@@ -1,4 +1,4 @@
-//! `make bench-apps`: what the clients of an app notice, and what it costs. The replicas run nginx. Takes about ten minutes.
+//! `make bench WHAT=apps`: what the clients of an app notice, and what it costs. The replicas run nginx. Takes about ten minutes.
 //!
 //! `cargo run -p testkit --example apps -- [idle] [throughput] [updates] [kill]`
 

@@ -1,4 +1,4 @@
-//! `make bench-jobs`: clones beside boots, share groups beside Apache Kafka, a VM per record while nodes are killed, and a long
+//! `make bench WHAT=jobs`: clones beside boots, share groups beside Apache Kafka, a VM per record while nodes are killed, and a long
 //! queue of runs. Arguments: the folder of the Java clients, and any of `clones`, `queues`, `replicated`,
 //! `each` and `waiting`.
 

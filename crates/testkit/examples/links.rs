@@ -1,4 +1,4 @@
-//! `make bench-links`: three nodes copy from a fourth. Each round prints one row.
+//! `make bench WHAT=links`: three nodes copy from a fourth. Each round prints one row.
 
 use std::io::Write;
 use std::process::{Command, Stdio};

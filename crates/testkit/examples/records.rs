@@ -1,4 +1,4 @@
-//! `make bench-records`: balancing, and tiers in a SeaweedFS that is 30 ms away. The argument is the tiered topic's size in MB.
+//! `make bench WHAT=records`: balancing, and tiers in a SeaweedFS that is 30 ms away. The argument is the tiered topic's size in MB.
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};

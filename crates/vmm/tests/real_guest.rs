@@ -334,7 +334,7 @@ async fn a_panic_of_the_guests_kernel_is_told_from_other_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 async fn a_guest_whose_agent_does_not_hear_is_stopped_by_its_power_button() {
     let data = tempfile::tempdir().unwrap();
     let mut host = Host::with_monitors(data.path());

@@ -11,15 +11,15 @@ use anyhow::anyhow;
 /// Tests that take too long for `make test`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub enum Suite {
-    /// Those of `make test-long`, with TEST_LONG=1
+    /// Those of `make test WHAT=long`, with TEST_LONG=1
     Long,
-    /// Those of `make test-vms`
+    /// Those of `make test WHAT=vms`
     Vms,
-    /// Those of `make test-sql`, with TEST_LONG=1
+    /// Those of `make test WHAT=sql`, with TEST_LONG=1
     Sql,
-    /// Those of `make test-scale`, which need an optimized binary in MUSTER_BIN
+    /// Those of `make test WHAT=scale`, which need an optimized binary in MUSTER_BIN
     Scale,
-    /// Those of `make test-hosts`, which need the systems that it installs
+    /// Those of `make test WHAT=hosts`, which need the systems that it installs
     Hosts,
 }
 
@@ -39,10 +39,10 @@ pub enum Condition {
 }
 
 const REASONS: [(Condition, &str); 10] = [
-    (Condition::Suite(Suite::Long), "part of make test-long"),
-    (Condition::Suite(Suite::Vms), "part of make test-vms"),
-    (Condition::Suite(Suite::Scale), "part of make test-scale"),
-    (Condition::Suite(Suite::Hosts), "part of make test-hosts"),
+    (Condition::Suite(Suite::Long), "part of the long suite"),
+    (Condition::Suite(Suite::Vms), "part of the vms suite"),
+    (Condition::Suite(Suite::Scale), "part of the scale suite"),
+    (Condition::Suite(Suite::Hosts), "part of the hosts suite"),
     (Condition::IdleMachine, "needs an idle machine"),
     (Condition::Root, "needs root"),
     (Condition::RealTime, "needs real-time priority"),
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn only_known_reasons_are_accepted() {
-        let both = parse("part of make test-long, needs root").unwrap();
+        let both = parse("part of the long suite, needs root").unwrap();
         assert_eq!(both, [Condition::Suite(Suite::Long), Condition::Root]);
         for reason in ["", "flaky", "needs root, slow"] {
             assert!(parse(reason).unwrap_err().to_string().contains("would never run"), "{reason}");

@@ -205,8 +205,8 @@ mod tests {
     #[test]
     fn the_tests_of_pytest_are_counted() {
         let output = "tests/test_a.py::test_one PASSED    [ 50%]\n\
-                      tests/test_a.py::test_two SKIPPED (part of make test-long)    [100%]\n";
-        let skipped = ("console::test_a.py::test_two".to_owned(), "part of make test-long".to_owned());
+                      tests/test_a.py::test_two SKIPPED (part of the long suite)    [100%]\n";
+        let skipped = ("console::test_a.py::test_two".to_owned(), "part of the long suite".to_owned());
         assert_eq!(read_pytest("console", output), (1, vec![skipped]));
     }
 }

@@ -144,7 +144,7 @@ mod tests {
         let mut report = Report::default();
         report.record(outcome("wire::quick", 2, false));
         report.record(outcome("wire::slow", 9, true));
-        report.skip("testkit::s3".into(), "part of make test-long");
+        report.skip("testkit::s3".into(), "part of the long suite");
         let summary = report.summary("    60 s    100 s  build\n", Duration::from_secs(10), Path::new("times.tsv"));
         let expected = "
     time      CPU  slowest tests (all: times.tsv)
@@ -158,12 +158,12 @@ mod tests {
     60 s    100 s  build
     10 s      2 s  run the tests
 
-skipped 1: part of make test-long
+skipped 1: part of the long suite
     testkit::s3
 FAILED wire::slow
 test result: FAILED. 1 passed; 1 failed; 1 ignored; finished in 10.00s
 ";
         assert_eq!(summary, expected);
-        assert!(report.times().ends_with("0\t0\tskipped: part of make test-long\ttestkit::s3\n"));
+        assert!(report.times().ends_with("0\t0\tskipped: part of the long suite\ttestkit::s3\n"));
     }
 }

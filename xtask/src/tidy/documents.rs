@@ -14,7 +14,7 @@ use super::source::Source;
 
 const DEPENDENCIES: &str = "docs/contribute/dependencies.md";
 const ARCHITECTURE: &str = "ARCHITECTURE.md";
-/// What `make plants` wrote.
+/// What `make test WHAT=plants` wrote.
 const PLANTS: &str = "crates/sim/tests/fixtures/plants.md";
 /// Where the mistakes of the simulator's own seams get their names; those of the code do in [`MISTAKES`].
 const SEAMS: &str = "crates/sim/src/mistake.rs";
@@ -144,11 +144,11 @@ fn check_plants(document: &str, code: &str, seams: &str) -> Vec<Finding> {
     let described = described(document);
     let mut findings = Vec::new();
     for name in mistakes.iter().filter(|name| !described.contains_key(*name)) {
-        let message = format!("`{name}` has no row: run `make plants`");
+        let message = format!("`{name}` has no row: run `make test WHAT=plants`");
         findings.push(finding(1, name, message));
     }
     for (name, line) in described.iter().filter(|(name, _)| !mistakes.contains(*name)) {
-        let message = format!("no mistake is called `{name}` in {MISTAKES} or {SEAMS}: run `make plants`");
+        let message = format!("no mistake is called `{name}` in {MISTAKES} or {SEAMS}: run `make test WHAT=plants`");
         findings.push(finding(*line, name, message));
     }
     findings

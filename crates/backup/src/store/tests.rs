@@ -62,7 +62,7 @@ async fn retry_after_is_honoured() {
 }
 
 #[tokio::test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 async fn an_outage_is_waited_for_as_long_as_stated() {
     let store = served(|_| "503 Slow Down\r\n\r\n").await;
     let began = Instant::now();

@@ -1,4 +1,4 @@
-//! `make bench-beam`: what it costs to watch Erlang nodes, measured through the built binary.
+//! `make bench WHAT=beam`: what it costs to watch Erlang nodes, measured through the built binary.
 //!
 //! Arguments select parts: `top`, `idle[=SECONDS]` and `polling[=SECONDS]`. Without any, all run, which takes 70 minutes.
 

@@ -1,4 +1,4 @@
-//! `make bench-consensus`: three nodes of muster against three of etcd, on this machine, in one run, both syncing, asked by
+//! `make bench WHAT=consensus`: three nodes of muster against three of etcd, on this machine, in one run, both syncing, asked by
 //! the same client over HTTP/1.1 with JSON: puts of 256 bytes and linearizable gets, by 1, 64 and 256 clients that wait for
 //! each answer, spread over the nodes. Prints a table for `docs/performance.md`.
 

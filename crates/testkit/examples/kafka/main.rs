@@ -1,4 +1,4 @@
-//! `make bench-kafka`: muster beside Apache Kafka and the [`yardstick`] on this machine, in one run, with Kafka's Java client or franz-go, and
+//! `make bench WHAT=kafka`: muster beside Apache Kafka and the [`yardstick`] on this machine, in one run, with Kafka's Java client or franz-go, and
 //! acks=all. Kafka is measured as it is by default, where an acknowledged record may be in memory only. The program prints a
 //! table for `docs/performance.md`, and keeps the brokers' data in `TMPDIR`.
 //!
@@ -37,7 +37,7 @@ const REBALANCE_DELAY: &str = "group.initial.rebalance.delay.ms";
 fn main() -> anyhow::Result<()> {
     let mut arguments = std::env::args().skip(1);
     let first =
-        arguments.next().context("kafka JARS [WORD...]: the folder with the jars that `make bench-kafka` fetches")?;
+        arguments.next().context("kafka JARS [WORD...]: the folder with the jars that `make bench WHAT=kafka` fetches")?;
     if first == yardstick::WORD {
         return yardstick::serve(arguments);
     }

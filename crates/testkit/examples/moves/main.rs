@@ -1,4 +1,4 @@
-//! `make bench-moves`: how long a live move takes and pauses its guest, beside bare QEMU. Takes about three minutes.
+//! `make bench WHAT=moves`: how long a live move takes and pauses its guest, beside bare QEMU. Takes about three minutes.
 //!
 //! `cargo run -p testkit --example moves -- [ROUNDS]`
 

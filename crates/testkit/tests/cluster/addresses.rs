@@ -35,7 +35,7 @@ fn wait_known(cluster: &Cluster) -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_node_that_moved_is_found_by_one_that_was_down_meanwhile() {
     Folder::scenario("moved", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -66,7 +66,7 @@ fn a_node_that_moved_is_found_by_one_that_was_down_meanwhile() {
 
 /// None of them is where the tables have it, until an operator says where one is.
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn nodes_that_all_moved_at_once_find_each_other_with_a_hint() {
     Folder::scenario("moved-all", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;

@@ -11,7 +11,7 @@ use crate::support::PATIENCE;
 type Call = (&'static str, Value, &'static str, Value);
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn agents_get_what_is_allowed_and_permitted() {
     Folder::scenario("mcp", |folder| {
         let cluster = Cluster::start(folder, 1)?;

@@ -9,7 +9,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 const LOST_AFTER: &str = "--node-lost-after=30s";
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_fourth_node_fills_under_load_although_it_is_killed() {
     Folder::scenario("balancing", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -64,7 +64,7 @@ fn a_fourth_node_fills_under_load_although_it_is_killed() {
 /// Redpanda's balancer fought a drain (redpanda#5572), kept moving to a dead node (#5330), hung when a move was given up while an
 /// old replica was down (#8397), and filled a new node from one topic (#9261).
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn moves_yield_to_dead_and_draining_nodes() {
     Folder::scenario("balancing-interrupted", |folder| {
         let mut cluster = Cluster::prepare(folder, 3)?;

@@ -44,7 +44,7 @@ fn settings_apply_at_once_and_survive_a_restore() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn retention_and_compaction_follow_the_defaults() {
     Folder::scenario("cluster-defaults", |folder| {
         let cluster = Cluster::start(folder, 1)?;

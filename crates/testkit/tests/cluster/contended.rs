@@ -58,7 +58,7 @@ struct Contest {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn what_clients_are_told_of_contended_keys_fits_one_copy_while_leaders_die() {
     Folder::scenario("contended", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;

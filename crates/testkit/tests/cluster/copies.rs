@@ -94,7 +94,7 @@ fn a_copy_of_a_running_nodes_data_is_refused_and_ends_and_nothing_is_lost() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_copy_older_than_the_nodes_last_start_is_refused_though_the_node_is_gone() {
     Folder::scenario("restored", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;

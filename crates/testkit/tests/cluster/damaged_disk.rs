@@ -105,7 +105,7 @@ fn restart_once_rewritten(node: &mut Node) -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn the_only_copy_of_a_committed_offset_is_restored_from_memory() {
     Folder::scenario("corrupt-offset", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
@@ -247,7 +247,7 @@ fn damage_in_the_archive_of_the_only_replica_costs_some_records_and_is_reported(
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_bit_costs_one_batch_and_a_file_its_replica() {
     Folder::scenario("corrupt-replica", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -283,7 +283,7 @@ fn a_bit_costs_one_batch_and_a_file_its_replica() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn all_checkpoints_of_all_nodes_are_repaired_at_a_start() {
     Folder::scenario("corrupt-checkpoints", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -360,7 +360,7 @@ fn a_damaged_batch_in_the_only_log_costs_that_batch() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn one_sound_copy_of_each_batch_repairs_three_logs() {
     Folder::scenario("corrupt-logs", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -399,7 +399,7 @@ fn one_sound_copy_of_each_batch_repairs_three_logs() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn replay_waits_for_the_last_sound_copy_until_it_is_given_up() {
     Folder::scenario("corrupt-waiting", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -430,7 +430,7 @@ fn replay_waits_for_the_last_sound_copy_until_it_is_given_up() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn what_would_stop_every_node_is_repaired_while_they_run() {
     Folder::scenario("corrupt-bookkeeping", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;

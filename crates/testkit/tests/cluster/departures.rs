@@ -113,7 +113,7 @@ fn ensure_loaded(cluster: &Cluster, count: usize) -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn the_leader_is_replaced_under_load_and_its_successor_has_all_that_it_had() {
     Folder::scenario("replace-leader", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -185,7 +185,7 @@ fn member(by: &Node, name: &str) -> anyhow::Result<Option<Value>> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_dead_node_is_removed_and_its_machine_comes_back_only_as_another_node() {
     Folder::scenario("remove", |folder| {
         let mut cluster = Cluster::start(folder, 4)?;
@@ -288,7 +288,7 @@ fn a_drained_node_gives_up_leaderships_and_vms_and_takes_nothing_until_it_resume
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_new_node_takes_the_place_of_a_dead_one() {
     Folder::scenario("replace", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -313,7 +313,7 @@ fn a_new_node_takes_the_place_of_a_dead_one() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn what_a_lost_node_held_is_made_anew_elsewhere_and_it_comes_back_as_a_member() {
     Folder::scenario("lost", |folder| {
         let mut cluster = Cluster::prepare(folder, 4)?;

@@ -29,7 +29,7 @@ fn lock_ports_of_the_host() -> anyhow::Result<File> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn dev_starts_three_nodes_on_the_default_ports_and_starts_them_again() {
     Folder::scenario("dev", |folder| {
         let data_dir = folder.path().join("data").display().to_string();
@@ -123,7 +123,7 @@ fn a_demo_that_cannot_start_keeps_its_logs() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn ctrl_c_in_the_middle_of_the_demo_is_no_failure() {
     Folder::scenario("demo-interrupted", |folder| {
         let _ports = lock_ports_of_the_host()?;
@@ -143,7 +143,7 @@ fn ctrl_c_in_the_middle_of_the_demo_is_no_failure() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn the_demo_finds_a_hypervisor_that_was_installed_since_it_ran_last() {
     Folder::scenario("demo-again", |folder| {
         let _ports = lock_ports_of_the_host()?;

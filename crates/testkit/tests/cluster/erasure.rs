@@ -10,7 +10,7 @@ use crate::support::{PATIENCE, wait_tolerant};
 const ERASED_WITHIN: Duration = Duration::from_secs(600);
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn deleted_records_keys_and_secrets_are_in_no_file_after_ten_minutes() {
     Folder::scenario("erasure", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;

@@ -132,7 +132,7 @@ fn ensure_pause_counted(before: &Scrape, now: &Scrape) -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn without_a_majority_writes_wait_and_fail_and_go_on_with_it() {
     Folder::scenario("minority", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;

@@ -67,19 +67,19 @@ fn holds_on(file_system: FileSystem) {
 }
 
 #[test]
-#[ignore = "part of make test-long, needs root"]
+#[ignore = "part of the long suite, needs root"]
 fn ext4() {
     holds_on(FileSystem::Ext4);
 }
 
 #[test]
-#[ignore = "part of make test-long, needs root"]
+#[ignore = "part of the long suite, needs root"]
 fn xfs() {
     holds_on(FileSystem::Xfs);
 }
 
 #[test]
-#[ignore = "part of make test-long, needs root"]
+#[ignore = "part of the long suite, needs root"]
 fn btrfs() {
     holds_on(FileSystem::Btrfs);
 }

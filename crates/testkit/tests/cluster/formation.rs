@@ -100,7 +100,7 @@ fn voters(node: &Node, topic: &str) -> anyhow::Result<usize> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn new_replicas_get_all_that_a_partition_holds_while_more_comes_in() {
     Folder::scenario("whole-partition", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;

@@ -80,7 +80,7 @@ fn everything_can_be_deleted_on_a_full_disk() {
 }
 
 #[test]
-#[ignore = "part of make test-long, needs root"]
+#[ignore = "part of the long suite, needs root"]
 fn everything_can_be_deleted_with_three_full_disks() {
     Folder::scenario("full-three", |folder| {
         let (mut cluster, disks) = on_small_disks(folder)?;
@@ -191,7 +191,7 @@ fn on_small_disks(folder: &Folder) -> anyhow::Result<(Cluster, Vec<SmallDisk>)> 
 }
 
 #[test]
-#[ignore = "part of make test-long, needs root"]
+#[ignore = "part of the long suite, needs root"]
 fn leadership_leaves_a_full_disk_for_one_with_space_and_stays_where_most_are_full() {
     Folder::scenario("full-leader", |folder| {
         let (cluster, disks) = on_small_disks(folder)?;

@@ -88,7 +88,7 @@ fn committed(committer: &mut Process) -> anyhow::Result<(i64, i64)> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn commits_survive_the_death_of_coordinators() {
     Folder::scenario("commits", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -157,7 +157,7 @@ fn lag_shows_in_metrics_and_in_consumer_offsets() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn monitors_follow_a_group_to_its_next_coordinator() {
     Folder::scenario("lag-failover", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;

@@ -34,7 +34,7 @@ fn lines_arrive_and_empty_restrictions_are_refused() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn logs_and_archives_are_read_however_they_were_saved() {
     Folder::scenario("saved-inputs", |folder| {
         let cluster = Cluster::start(folder, 1)?;
@@ -85,7 +85,7 @@ fn logs_and_archives_are_read_however_they_were_saved() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn records_are_as_large_as_their_topic_allows() {
     Folder::scenario("large-records", |folder| {
         let cluster = Cluster::start(folder, 2)?;

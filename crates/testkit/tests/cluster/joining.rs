@@ -55,7 +55,7 @@ fn tokens_that_are_used_up_revoked_damaged_or_expired_admit_nobody() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn who_asks_to_join_while_nobody_leads_is_admitted_by_the_next_leader() {
     Folder::scenario("join-without-leader", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -100,7 +100,7 @@ fn a_node_stays_in_its_cluster() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_node_that_lost_its_data_and_kept_its_key_is_refused_until_it_is_given_up() {
     Folder::scenario("impostor", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -143,7 +143,7 @@ fn a_node_that_lost_its_data_and_kept_its_key_is_refused_until_it_is_given_up() 
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_host_that_is_told_of_its_cluster_forms_no_other_one_when_all_its_data_is_gone() {
     Folder::scenario("wiped-founder", |folder| {
         let mut cluster = Cluster::start(folder, 2)?;

@@ -13,7 +13,7 @@ use crate::support::{PATIENCE, Pair, borrowed, ensure_exactly, wait_voters};
 const RECORDS: usize = 100_000;
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_hundred_thousand_records_come_back_byte_for_byte_through_any_node() {
     Folder::scenario("records", |folder| {
         let cluster = Cluster::start(folder, 3)?;

@@ -46,7 +46,7 @@ fn wait_for_release(node: &Node) -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn ten_thousand_idle_connections_take_little_memory() {
     with_node("idle-connections", |node, pid| {
         let files = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);

@@ -33,7 +33,7 @@ fn restart(node: &mut Node) -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn they_are_read_after_a_kill_and_inspected_and_recovered() {
     Folder::scenario("kept", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
@@ -58,7 +58,7 @@ fn they_are_read_after_a_kill_and_inspected_and_recovered() {
 }
 
 #[test]
-#[ignore = "part of make test-long, needs root"]
+#[ignore = "part of the long suite, needs root"]
 fn deleted_neighbours_leave_them_and_free_their_space() {
     Folder::scenario("kept-erasure", |folder| {
         let disk = LoopDisk::mount(&folder.path().join("disk"), 2_048)?;
@@ -97,7 +97,7 @@ fn deleted_neighbours_leave_them_and_free_their_space() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn damage_is_repaired_without_a_consumer_and_a_backup_has_everything() {
     Folder::scenario("kept-damage", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -124,7 +124,7 @@ fn damage_is_repaired_without_a_consumer_and_a_backup_has_everything() {
 }
 
 #[test]
-#[ignore = "part of make test-long, needs ../shared/released"]
+#[ignore = "part of the long suite, needs ../shared/released"]
 fn none_are_kept_while_release_0_2_may_come_back() {
     Folder::scenario("kept-upgrade", |folder| {
         let release = RELEASE_0_2.unpack(folder)?;
@@ -150,7 +150,7 @@ fn none_are_kept_while_release_0_2_may_come_back() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_single_node_recovers_its_archive_without_the_wal() {
     Folder::scenario("kept-without-wal", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
@@ -171,7 +171,7 @@ fn a_single_node_recovers_its_archive_without_the_wal() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_damaged_state_record_is_rebuilt() {
     Folder::scenario("kept-state", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
@@ -191,7 +191,7 @@ fn a_damaged_state_record_is_rebuilt() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn an_amended_checkpoint_survives_a_kill_its_loss_and_that_of_the_wal() {
     Folder::scenario("amended", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
@@ -224,7 +224,7 @@ fn an_amended_checkpoint_survives_a_kill_its_loss_and_that_of_the_wal() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn small_keyed_batches_of_many_partitions_are_read_after_a_kill() {
     for partitions in [64, 1_000] {
         Folder::scenario("scattered", |folder| {

@@ -78,7 +78,7 @@ fn binary_values_go_through_files(folder: &Folder, from: &Node, to: &Node) -> an
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_key_with_a_time_goes_and_one_whose_lease_is_kept_stays_over_a_change_of_leaders() {
     Folder::scenario("leases", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -118,7 +118,7 @@ fn a_key_with_a_time_goes_and_one_whose_lease_is_kept_stays_over_a_change_of_lea
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_call_that_is_repeated_through_another_node_is_carried_out_once() {
     Folder::scenario("repeated", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -244,7 +244,7 @@ fn a_waiter_that_is_killed_leaves_the_queue_and_a_retry_under_its_key_gets_the_l
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_node_that_stops_waits_for_none_of_those_who_wait_and_tells_each_of_them() {
     Folder::scenario("stopping", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -278,7 +278,7 @@ fn a_node_that_stops_waits_for_none_of_those_who_wait_and_tells_each_of_them() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn locks_outlive_a_killed_leader_and_go_on_only_when_they_are_released_or_their_lease_is_over() {
     Folder::scenario("lock-failover", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;

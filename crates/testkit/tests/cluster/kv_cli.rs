@@ -13,7 +13,7 @@ use crate::support::PATIENCE;
 const VALUE_BYTES_MAX: usize = 1 << 20;
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn what_was_put_comes_back_byte_for_byte() {
     Folder::scenario("kv-bytes", |folder| {
         let cluster = Cluster::start(folder, 3)?;

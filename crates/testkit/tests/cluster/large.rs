@@ -52,7 +52,7 @@ fn answers_for_all_without_dialling(node: &Node) -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-long, needs an idle machine"]
+#[ignore = "part of the long suite, needs an idle machine"]
 fn twelve_nodes_keep_their_records_through_a_power_cut() {
     Folder::scenario("large-power", |folder| {
         let mut cluster = Cluster::prepare(folder, NODES)?;
@@ -66,7 +66,7 @@ fn twelve_nodes_keep_their_records_through_a_power_cut() {
 }
 
 #[test]
-#[ignore = "part of make test-long, needs an idle machine"]
+#[ignore = "part of the long suite, needs an idle machine"]
 fn a_node_that_hangs_comes_first_and_holds_no_answer_up() {
     Folder::scenario("large-hang", |folder| {
         let mut cluster = Cluster::prepare(folder, NODES)?;
@@ -111,7 +111,7 @@ fn a_node_that_hangs_comes_first_and_holds_no_answer_up() {
 }
 
 #[test]
-#[ignore = "part of make test-scale, needs an idle machine, needs ../shared/released"]
+#[ignore = "part of the scale suite, needs an idle machine, needs ../shared/released"]
 fn fifteen_nodes_are_upgraded_from_0_3_under_load() {
     Folder::scenario("large-upgrade", |folder| {
         let program = RELEASE_0_3.unpack(folder)?;

@@ -19,7 +19,7 @@ const LOG_MAX_MIB: f64 = 6.0 * 64.0;
 const FREED: Duration = Duration::from_secs(60);
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn deleted_topics_and_overwritten_keys_leave_the_disk() {
     Folder::scenario("log-space", |folder| {
         let cluster = Cluster::start(folder, 1)?;
@@ -49,7 +49,7 @@ fn deleted_topics_and_overwritten_keys_leave_the_disk() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn large_topics_leave_the_log_and_are_read_from_the_archive() {
     Folder::scenario("archive", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
@@ -76,7 +76,7 @@ fn large_topics_leave_the_log_and_are_read_from_the_archive() {
 }
 
 #[test]
-#[ignore = "part of make test-long, needs root"]
+#[ignore = "part of the long suite, needs root"]
 fn an_old_log_migrates_on_a_nearly_full_disk_and_across_kills() {
     const PARTITIONS: usize = 8;
     Folder::scenario("migration", |folder| {

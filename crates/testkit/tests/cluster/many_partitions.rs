@@ -36,7 +36,7 @@ fn produce(letter: u8, acks: i16) -> Vec<u8> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_burst_beyond_the_queues_is_neither_refused_nor_reordered() {
     for acks in [0, -1] {
         Folder::scenario("burst", |folder| {

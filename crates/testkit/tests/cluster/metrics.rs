@@ -131,7 +131,7 @@ fn ensure_grown(before: &Scrape, now: &Scrape) -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn status_consensus_tells_elections_and_heartbeats_and_who_does_not_answer() {
     Folder::scenario("consensus", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;

@@ -86,7 +86,7 @@ fn records_are_written_and_read_through_any_node() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn consumer_groups_are_shown_moved_and_deleted() {
     Folder::scenario("group-commands", |folder| {
         let cluster = three_nodes(folder)?;

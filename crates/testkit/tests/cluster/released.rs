@@ -174,13 +174,13 @@ fn check_stored(release: Release) -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-long, needs ../shared/released"]
+#[ignore = "part of the long suite, needs ../shared/released"]
 fn released_data_kept_beside_the_checkout_is_whole() -> anyhow::Result<()> {
     check_stored(RELEASE_0_1)
 }
 
 #[test]
-#[ignore = "part of make test-long, needs ../shared/released"]
+#[ignore = "part of the long suite, needs ../shared/released"]
 fn data_and_backups_of_0_2_beside_the_checkout_are_whole() -> anyhow::Result<()> {
     check_stored(RELEASE_0_2)
 }
@@ -192,13 +192,13 @@ fn data_and_backups_of_0_3_beside_the_checkout_are_whole() -> anyhow::Result<()>
 }
 
 #[test]
-#[ignore = "part of make test-long, needs ../shared/released"]
+#[ignore = "part of the long suite, needs ../shared/released"]
 fn a_rolling_upgrade_from_the_release_can_be_taken_back_and_repeated() {
     upgrade_and_go_back(RELEASE_0_1);
 }
 
 #[test]
-#[ignore = "part of make test-long, needs ../shared/released"]
+#[ignore = "part of the long suite, needs ../shared/released"]
 fn a_rolling_upgrade_from_0_2_can_be_taken_back_and_repeated() {
     upgrade_and_go_back(RELEASE_0_2);
 }
@@ -241,7 +241,7 @@ fn upgrade_and_go_back(release: Release) {
 }
 
 #[test]
-#[ignore = "part of make test-long, needs ../shared/released"]
+#[ignore = "part of the long suite, needs ../shared/released"]
 fn a_project_of_0_3_gets_folders_and_sleep_once_the_upgrade_is_complete() {
     Folder::scenario("old-project", |folder| {
         let mut cluster = Cluster::prepare(folder, 1)?;
@@ -271,7 +271,7 @@ fn a_project_of_0_3_gets_folders_and_sleep_once_the_upgrade_is_complete() {
 }
 
 #[test]
-#[ignore = "part of make test-long, needs ../shared/released"]
+#[ignore = "part of the long suite, needs ../shared/released"]
 fn a_volume_of_0_3_is_replicated_once_the_upgrade_is_complete() {
     Folder::scenario("old-volume", |folder| {
         let program = RELEASE_0_3.unpack(folder)?;

@@ -44,7 +44,7 @@ fn log_begins(node: &Node) -> anyhow::Result<u64> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn records_beyond_the_bounds_of_their_topic_leave_the_disk() {
     Folder::scenario("retention", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
@@ -141,7 +141,7 @@ fn a_topic_that_keeps_everything_gets_a_retention() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_replica_that_missed_deleted_records_goes_on_with_those_that_are_kept() {
     Folder::scenario("retention-behind", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;

@@ -10,7 +10,7 @@ use crate::support::{PATIENCE, wait_home, wait_tolerant, wait_voters};
 const LOADED: Duration = Duration::from_secs(10);
 
 #[test]
-#[ignore = "part of make test-long, needs an idle machine"]
+#[ignore = "part of the long suite, needs an idle machine"]
 fn a_cluster_without_a_core_to_spare_elects_nobody() {
     Folder::scenario("saturated", |folder| {
         let cluster = Cluster::start(folder, 3)?;

@@ -36,7 +36,7 @@ fn warnings(node: &Node) -> anyhow::Result<Value> {
 }
 
 #[test]
-#[ignore = "part of make test-long, needs an idle machine"]
+#[ignore = "part of the long suite, needs an idle machine"]
 fn a_killed_leader_is_replaced_within_the_election_timeout_that_was_set_and_not_before() {
     Folder::scenario("pace", |folder| {
         let mut cluster = Cluster::prepare(folder, 3)?;

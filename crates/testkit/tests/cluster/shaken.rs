@@ -82,7 +82,7 @@ fn make_topic(cluster: &Cluster, name: &str) -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-long, needs an idle machine"]
+#[ignore = "part of the long suite, needs an idle machine"]
 fn a_leader_that_is_stopped_hands_over_first() {
     Folder::scenario("stopped", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -119,7 +119,7 @@ fn a_leader_that_is_stopped_hands_over_first() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_leader_that_is_cut_off_accepts_nothing_and_says_why() -> anyhow::Result<()> {
     if rerun_in_own_network()? {
         return Ok(());
@@ -198,7 +198,7 @@ fn accepted_soon(outcome: &Outcome, moments: &[Instant]) -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn leaders_go_back_to_their_first_replicas() {
     Folder::scenario("home", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;

@@ -14,7 +14,7 @@ const INTERRUPTED: i32 = 2;
 const GUEST_OVERHEAD_MIB: u64 = 40;
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_vm_lives_from_create_to_delete_by_commands_and_its_console_is_followed() {
     Folder::scenario("verbs", |folder| {
         let mut cluster = Cluster::start(folder, 2)?;

@@ -28,7 +28,7 @@ fn greetings(node: &Node, name: &str) -> anyhow::Result<(usize, String)> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_vm_can_be_replaced_at_once_and_has_a_console_of_its_own() {
     Folder::scenario("replaced-vm", |folder| {
         let cluster = Cluster::start(folder, 1)?;
@@ -86,7 +86,7 @@ fn a_followed_console_ends_with_its_reader() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_development_cluster_leaves_no_vm_behind() {
     Folder::scenario("dev-vms", |folder| {
         let data_dir = folder.path().join("data");

@@ -1,4 +1,4 @@
-//! A guest moves live. `make test-vms` has the disks, the failures and the drains.
+//! A guest moves live. `make test WHAT=vms` has the disks, the failures and the drains.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -74,7 +74,7 @@ fn on_system(folder: &Folder, variable: &str) -> Result<PathBuf> {
 }
 
 #[test]
-#[ignore = "part of make test-hosts, needs root"]
+#[ignore = "part of the hosts suite, needs root"]
 fn a_guest_moves_from_qemu_7_to_qemu_10_but_not_back() {
     Folder::scenario("vm-move-qemu", |folder| {
         let mut cluster = Cluster::prepare(folder, 3)?;

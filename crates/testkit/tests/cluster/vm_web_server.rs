@@ -22,7 +22,7 @@ fn muster(node: &Node, arguments: &[&str]) -> anyhow::Result<testkit::Finished> 
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_web_server_answers_while_its_daemon_is_killed() {
     Folder::scenario("web-server", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;

@@ -127,7 +127,7 @@ fn a_hypervisor_that_is_installed_later_is_used_without_a_restart() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_kernel_that_is_named_is_what_vms_boot_and_none_is_fetched() {
     Folder::scenario("kernel", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;

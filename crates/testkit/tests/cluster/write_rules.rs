@@ -59,7 +59,7 @@ fn min_insync_replicas_can_ask_for_every_replica() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn large_batches_are_replicated_and_recovered() {
     Folder::scenario("large-batches", |folder| {
         let mut cluster = cluster_with(folder, "max.message.bytes=104857600")?;

@@ -6,7 +6,7 @@ use testkit::{Cluster, Folder, Shell, Start, wait_until};
 use crate::support::{PATIENCE, wait_voters};
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_clock_that_is_ahead_expires_nothing_and_is_named() {
     Folder::scenario("wrong-clock", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;

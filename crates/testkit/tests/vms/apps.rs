@@ -19,7 +19,7 @@ const DRAIN: &str = "node=$(muster app inspect web | awk '$3 == \"ready\" { prin
     muster node drain $node --wait; muster node resume $node";
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn updates_and_drains_lose_no_request() {
     Folder::scenario("app-updates", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -66,7 +66,7 @@ fn updates_and_drains_lose_no_request() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn requests_avoid_a_dead_node_within_two_seconds() {
     Folder::scenario("app-failover", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -89,7 +89,7 @@ fn requests_avoid_a_dead_node_within_two_seconds() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn an_app_with_a_volume_is_updated_and_restored() {
     Folder::scenario("app-volume", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
@@ -130,7 +130,7 @@ fn an_app_with_a_volume_is_updated_and_restored() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn connections_to_an_app_with_a_volume_outlast_the_daemons_but_not_the_replica() {
     Folder::scenario("app-direct", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -160,7 +160,7 @@ fn connections_to_an_app_with_a_volume_outlast_the_daemons_but_not_the_replica()
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn one_app_is_restored_beside_its_original_and_can_roll_back() {
     Folder::scenario("app-restored", |folder| {
         let cluster = Cluster::start(folder, 1)?;

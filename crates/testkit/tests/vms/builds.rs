@@ -28,7 +28,7 @@ const PRIVATE_REGISTRY: &str = r#"
 const NOTHING_IS_LEFT: &str = "muster vm list | grep 'no VMs'; ! muster image inspect bad";
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn builds_use_their_own_cache_and_keep_secrets() -> Result<()> {
     isolated("builds", |folder| {
         let cluster = Cluster::start(folder, 1)?;
@@ -75,7 +75,7 @@ fn builds_use_their_own_cache_and_keep_secrets() -> Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_build_that_goes_wrong_leaves_nothing() -> Result<()> {
     isolated("bad-builds", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -113,7 +113,7 @@ fn a_build_that_goes_wrong_leaves_nothing() -> Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_million_files_are_refused_before_a_vm_starts() {
     testkit::Folder::scenario("million", |folder| {
         let cluster = Cluster::start(folder, 1)?;
@@ -128,7 +128,7 @@ fn a_million_files_are_refused_before_a_vm_starts() {
 
 /// It follows docs/guides/compose.md.
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn the_example_project_runs() -> Result<()> {
     isolated("example", |folder| {
         let cluster = Cluster::start(folder, 1)?;

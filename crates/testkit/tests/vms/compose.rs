@@ -26,7 +26,7 @@ secrets: {key: {environment: KEY}}
 "#;
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_compose_file_runs_and_is_updated() {
     Folder::scenario("compose", |folder| {
         let cluster = Cluster::start(folder, 1)?;
@@ -61,7 +61,7 @@ services:
 "#;
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn an_update_waits_for_the_exposed_port() {
     Folder::scenario("compose-expose", |folder| {
         let cluster = Cluster::start(folder, 1)?;

@@ -23,7 +23,7 @@ fn with_image(name: &str, test: impl FnOnce(&Shell) -> anyhow::Result<()>) {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn the_images_check_decides_health_but_ends_nothing() {
     with_image("image-health", |shell| {
         shell.run("muster vm create web --image box -- sleep 999; muster vm wait web --until healthy")?;
@@ -38,7 +38,7 @@ fn the_images_check_decides_health_but_ends_nothing() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_new_volume_gets_the_images_files_once_and_completely() {
     with_image("volume-seed", |shell| {
         shell.run("muster volume create data --size 16M; muster volume create home --size 16M")?;
@@ -53,7 +53,7 @@ fn a_new_volume_gets_the_images_files_once_and_completely() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_program_can_be_process_1_and_gets_files_for_its_user() {
     with_image("pid-1", |shell| {
         shell.run("muster run box -n --pid-1 -- sh -c 'test $$ = 1'")?;

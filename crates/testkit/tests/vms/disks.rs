@@ -90,7 +90,7 @@ fn stop_among_commands(node: &Node) -> Result<()> {
 const IDLE: &str = "trap exit TERM; tail -f /dev/null & wait";
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_volume_is_copied_and_grown_under_its_writer() {
     Folder::scenario("volumes", |folder| {
         let cluster = Cluster::start(folder, 2)?;
@@ -146,7 +146,7 @@ fn a_volume_is_copied_and_grown_under_its_writer() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_kept_root_survives_grows_and_is_throttled() {
     Folder::scenario("kept-root", |folder| {
         let cluster = Cluster::start(folder, 1)?;
@@ -168,7 +168,7 @@ fn a_kept_root_survives_grows_and_is_throttled() {
 }
 
 #[test]
-#[ignore = "part of make test-vms, needs root"]
+#[ignore = "part of the vms suite, needs root"]
 fn a_killed_node_and_a_full_disk_lose_nothing() {
     Folder::scenario("volume-faults", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;

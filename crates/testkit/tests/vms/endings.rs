@@ -78,7 +78,7 @@ impl Ending {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn every_ending_keeps_what_was_written_to_every_disk() {
     Folder::scenario("endings", |folder| {
         let mut cluster = Cluster::start(folder, 2)?;
@@ -127,7 +127,7 @@ const SYSTEM_ENDINGS: &[(Ending, &str)] = &[
 ];
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_whole_system_keeps_what_was_written() -> Result<()> {
     with_debian("system-endings", "trixie", |_, node| {
         muster(node, "volume create new --size 64M")?;
@@ -159,7 +159,7 @@ const HANG: &str = "trap 'halt -fn' INT TERM; echo written | tee /new/file; whil
 const NO_POWER_OFF: &str = "did not power off";
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_guest_that_fails_to_power_off_is_reported() {
     Folder::scenario("hung-endings", |folder| {
         let cluster = Cluster::start(folder, 1)?;

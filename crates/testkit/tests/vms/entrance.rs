@@ -38,7 +38,7 @@ fn start(folder: &Folder, size: usize, scheme: &str) -> anyhow::Result<(Cluster,
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn every_node_routes_during_an_update_and_a_flood() {
     Folder::scenario("entrance", |folder| {
         let (_cluster, shell) = start(folder, 3, "https")?;
@@ -85,7 +85,7 @@ END
 PEBBLE_VA_NOSLEEP=1 exec pebble -config pebble.json -dnsserver 127.0.0.1:$DNS"#;
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn certificates_are_issued_and_renewed_by_acme() {
     Folder::scenario("acme", |folder| {
         let (mut cluster, shell) = start(folder, 3, "https")?;
@@ -113,7 +113,7 @@ fn certificates_are_issued_and_renewed_by_acme() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn an_authority_that_limits_is_left_alone() {
     Folder::scenario("acme-limit", |folder| {
         let (_cluster, shell) = start(folder, 1, "http")?;
@@ -134,7 +134,7 @@ fn an_authority_that_limits_is_left_alone() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn wildcards_redirects_and_maintenance_work_with_https() {
     Folder::scenario("entrance-hosts", |folder| {
         let (_cluster, shell) = start(folder, 1, "https")?;

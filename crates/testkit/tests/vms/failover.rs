@@ -14,7 +14,7 @@ pub fn runs_elsewhere(node: &Node, vm: &str, from: &str) -> anyhow::Result<Value
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn the_vms_of_a_dead_host_run_elsewhere_in_time() {
     Folder::scenario("failover", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -41,7 +41,7 @@ fn the_vms_of_a_dead_host_run_elsewhere_in_time() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn tied_vms_stay_when_others_fail_over_or_are_drained() {
     Folder::scenario("tied", |folder| {
         // They begin on a single node, without leases.
@@ -87,7 +87,7 @@ fn tied_vms_stay_when_others_fail_over_or_are_drained() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn every_node_gets_the_kernel_before_a_failover() {
     Folder::scenario("standby", |folder| {
         let mut cluster = Cluster::prepare(folder, 3)?;
@@ -105,7 +105,7 @@ fn every_node_gets_the_kernel_before_a_failover() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_cluster_that_shrinks_to_two_nodes_pauses_no_guest() {
     Folder::scenario("shrunk", |folder| {
         let mut cluster = Cluster::prepare(folder, 3)?;

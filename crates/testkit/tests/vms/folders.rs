@@ -23,7 +23,7 @@ const IN_WEB: &str = r#"web() { muster vm exec -n shop-web -- sh -c "$1"; }"#;
 const SHOW: &str = "web 'echo $(cat /site/page /site/one /data/sub/file /state/file; ls -A /home; ls -A /site)'";
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn folders_travel_with_revisions_and_data_is_never_overwritten() {
     Folder::scenario("folders", |folder| {
         let cluster = Cluster::start(folder, 1)?;
@@ -67,7 +67,7 @@ fn folders_travel_with_revisions_and_data_is_never_overwritten() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn filling_a_volume_continues_after_an_interruption() {
     Folder::scenario("folder-filling", |folder| {
         let cluster = Cluster::start(folder, 1)?;

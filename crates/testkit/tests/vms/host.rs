@@ -15,7 +15,7 @@ const PUBLISH: [&str; 4] = ["--publish", "7007:7", "--publish", "7007:7/udp"];
 const PUBLISHED: &str = "127.0.0.1:7007";
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_vm_outlives_its_daemon_but_not_its_shim() -> anyhow::Result<()> {
     scenario("shim", |folder, witness| {
         let mut node = Node::new("node1", folder.path())?;
@@ -66,7 +66,7 @@ fn a_vm_outlives_its_daemon_but_not_its_shim() -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_guest_without_a_lease_is_paused_and_continued() -> anyhow::Result<()> {
     scenario("pause", |folder, witness| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -121,7 +121,7 @@ fn a_guest_without_a_lease_is_paused_and_continued() -> anyhow::Result<()> {
 
 /// systemd stops a service by killing every process in its cgroup.
 #[test]
-#[ignore = "part of make test-vms, needs root"]
+#[ignore = "part of the vms suite, needs root"]
 fn a_vm_leaves_the_cgroup_of_its_daemon() -> anyhow::Result<()> {
     scenario("cgroup", |folder, witness| {
         let mut cluster = Cluster::start(folder, 1)?;
@@ -142,7 +142,7 @@ fn a_vm_leaves_the_cgroup_of_its_daemon() -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn inspect_says_whether_a_vm_has_a_cgroup() -> anyhow::Result<()> {
     scenario("cgroup-in-force", |folder, witness| {
         let cluster = Cluster::start(folder, 1)?;

@@ -4,7 +4,7 @@ use anyhow::ensure;
 use testkit::{Cluster, Folder, Shell, guest_image, save_in_every_way};
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn files_reach_a_guest_byte_for_byte() {
     Folder::scenario("guest-inputs", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;

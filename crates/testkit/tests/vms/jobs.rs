@@ -11,7 +11,7 @@ fn on_one_node(name: &str, test: impl FnOnce(&Shell) -> anyhow::Result<()>) {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_run_ends_with_its_exit_code_and_its_whole_log() {
     on_one_node("job-runs", |shell| {
         shell.run("muster job create flaky --retries 1 --count 2 --parallel 2 -- sh -c 'seq 3000; [ $MUSTER_ATTEMPT = 2 ] && exit $CODE'")?;
@@ -31,7 +31,7 @@ fn a_run_ends_with_its_exit_code_and_its_whole_log() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_run_outlives_its_daemon_and_its_node() {
     Folder::scenario("job-failover", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -53,7 +53,7 @@ fn a_run_outlives_its_daemon_and_its_node() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_schedule_runs_a_job_on_its_volume() {
     on_one_node("job-schedule", |shell| {
         shell.run("muster volume create ticks --size 32M
@@ -68,7 +68,7 @@ fn a_schedule_runs_a_job_on_its_volume() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn bad_records_become_dead_letters_and_a_restore_continues() {
     Folder::scenario("job-records", |folder| {
         let cluster = Cluster::start(folder, 1)?;
@@ -97,7 +97,7 @@ fn bad_records_become_dead_letters_and_a_restore_continues() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn the_vm_of_a_record_answers_nobody_and_its_deletion_is_no_fault_of_the_record() {
     on_one_node("job-isolated", |shell| {
         shell.run("muster vm create peer --wait; muster template create base --from peer; muster vm create open --template base --wait
@@ -113,7 +113,7 @@ fn the_vm_of_a_record_answers_nobody_and_its_deletion_is_no_fault_of_the_record(
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_jobs_place_is_protected_and_the_records_that_it_missed_are_told() {
     on_one_node("job-missed", |shell| {
         shell.run(
@@ -137,7 +137,7 @@ fn a_jobs_place_is_protected_and_the_records_that_it_missed_are_told() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn an_import_names_the_job_that_keeps_the_earlier_image() {
     Folder::scenario("job-image", |folder| {
         let cluster = Cluster::start(folder, 1)?;

@@ -29,7 +29,7 @@ pub fn give_stock_kernel(folder: &Folder, node: &mut testkit::Node) -> Result<()
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_stock_kernel_works_and_missing_drivers_are_named() {
     Folder::scenario("stock-kernel", |folder| {
         let mut cluster = Cluster::prepare(folder, 1)?;
@@ -59,7 +59,7 @@ fn a_stock_kernel_works_and_missing_drivers_are_named() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_guest_has_x86_64_v2_and_tells_of_lacking_memory() {
     Folder::scenario("guest-limits", |folder| {
         let cluster = Cluster::start(folder, 1)?;
@@ -77,7 +77,7 @@ fn a_guest_has_x86_64_v2_and_tells_of_lacking_memory() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_system_without_a_boot_loader_fails() {
     Folder::scenario("no-boot-loader", |folder| {
         let cluster = Cluster::start(folder, 1)?;
@@ -94,7 +94,7 @@ fn a_system_without_a_boot_loader_fails() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_crash_shows_while_its_files_are_written_out() {
     Folder::scenario("slow-crash", |folder| {
         let cluster = Cluster::start(folder, 1)?;

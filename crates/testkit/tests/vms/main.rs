@@ -1,4 +1,4 @@
-//! The longer tests of virtual machines: `make test-vms`.
+//! The longer tests of virtual machines: `make test WHAT=vms`.
 
 mod apps;
 mod builds;

@@ -21,7 +21,7 @@ const SERVERS: &str = "nc -ll -p 7 -e cat & nc -ll -p 19 -e dd if=/dev/zero bs=6
                        exec nc -ll -p 23 -e sh";
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn guests_reach_what_they_may_and_nothing_else() -> Result<()> {
     isolated("egress", |folder| {
         let (far, asked) = surroundings(folder)?;
@@ -85,7 +85,7 @@ fn guests_reach_what_they_may_and_nothing_else() -> Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_guest_of_a_large_cluster_is_kept_from_the_ports_of_distant_nodes() -> Result<()> {
     const PORTS: std::ops::Range<u16> = 8100..8110;
     isolated("large-egress", |folder| {
@@ -139,7 +139,7 @@ fn check_guards(guest: &Guest) -> Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn names_outlast_restarts_and_follow_a_failover() -> Result<()> {
     isolated("names", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;

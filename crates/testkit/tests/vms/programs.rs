@@ -60,7 +60,7 @@ fn ends(mut process: Process, code: i32, part: &str) -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn exec_cp_and_console_work_through_another_node() {
     Folder::scenario("exec", |folder| {
         let cluster = Cluster::start(folder, 2)?;
@@ -112,7 +112,7 @@ fn exec_cp_and_console_work_through_another_node() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn commands_outlast_the_daemon_and_the_clock_is_set() {
     Folder::scenario("outlast", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
@@ -140,7 +140,7 @@ fn commands_outlast_the_daemon_and_the_clock_is_set() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn an_exit_code_waits_for_the_daemon() {
     Folder::scenario("exit-code", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
@@ -163,7 +163,7 @@ fn an_exit_code_waits_for_the_daemon() {
 
 /// The agent measures time in pings, so the test takes the daemon's place and sends those of ten minutes at once.
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_command_that_nobody_asks_about_is_killed() {
     Folder::scenario("abandoned", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
@@ -199,7 +199,7 @@ fn ping_agent(node: &Node, count: usize) -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn run_leaves_nothing_behind() {
     Folder::scenario("run", |folder| {
         let cluster = Cluster::start(folder, 1)?;
@@ -239,7 +239,7 @@ muster run "$image" -m 512 --egress none -- sh -ec '
 "#;
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn docker_works_inside() {
     Folder::scenario("docker", |folder| {
         let cluster = Cluster::start(folder, 1)?;

@@ -37,7 +37,7 @@ fn limit_producer(broker: SocketAddr, user: &str, bytes_per_second: f64) -> anyh
 const IN_GUEST: &str = r#"guest() { muster vm exec shop-a -- sh -c "$1"; }"#;
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_guest_has_its_roles_and_acls_and_nothing_more() {
     Folder::scenario("guest-roles", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -100,7 +100,7 @@ const WRITER: &str = r#"while sleep 0.5; do n=$((n + 1))
 done | kcat -b kafka.muster -P -t w"#;
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn writes_that_wait_in_a_frozen_node_are_fenced() {
     Folder::scenario("guest-fencing", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;

@@ -35,7 +35,7 @@ const FAULTS: [Fault; 7] = [
 ];
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn no_vm_writes_under_a_stale_epoch() -> anyhow::Result<()> {
     let rounds = std::env::var("MUSTER_ROUNDS").map_or(Ok(ROUNDS), |text| text.parse()).context("MUSTER_ROUNDS")?;
     scenario("rounds", |folder, witness| {

@@ -26,7 +26,7 @@ fn wait_record(node: &Node, topic: &str, parts: &[&str]) -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_service_is_restarted_updated_and_checked() {
     Folder::scenario("service", |folder| {
         let cluster = Cluster::start(folder, 1)?;
@@ -54,7 +54,7 @@ fn a_service_is_restarted_updated_and_checked() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_vm_and_its_console_go_with_their_owner() {
     Folder::scenario("owner", |folder| {
         let cluster = Cluster::start(folder, 1)?;
@@ -71,7 +71,7 @@ fn a_vm_and_its_console_go_with_their_owner() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_failed_update_is_reported_and_rolled_back() {
     Folder::scenario("rollback", |folder| {
         let cluster = Cluster::start(folder, 1)?;
@@ -86,7 +86,7 @@ fn a_failed_update_is_reported_and_rolled_back() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_hung_guest_is_not_healthy() {
     Folder::scenario("hung-guest", |folder| {
         let cluster = Cluster::start(folder, 1)?;

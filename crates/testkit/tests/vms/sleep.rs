@@ -22,7 +22,7 @@ fn until_asleep(shell: &Shell) -> Result<()> {
 
 /// `SLEEP_CYCLES=50` gives the figure of docs/performance.md.
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn no_request_fails_and_no_record_is_skipped_while_leaders_die() -> Result<()> {
     isolated("sleep-cycles", |folder| {
         let cycles = std::env::var("SLEEP_CYCLES").map_or(Ok(5), |count| count.parse())?;
@@ -62,7 +62,7 @@ fn no_request_fails_and_no_record_is_skipped_while_leaders_die() -> Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn connections_wake_an_app_and_load_scales_it() {
     Folder::scenario("scaling", |folder| {
         let cluster = Cluster::start(folder, 1)?;
@@ -105,7 +105,7 @@ fn connections_wake_an_app_and_load_scales_it() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn the_udp_flow_of_a_vm_keeps_an_app_awake() {
     Folder::scenario("udp-awake", |folder| {
         let cluster = Cluster::start(folder, 1)?;

@@ -19,7 +19,7 @@ WantedBy=multi-user.target
 ";
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn vms_are_limited_and_outlive_a_stock_unit() -> Result<()> {
     with_host("systemd-stock", STOCK_UNIT, |node| {
         step(node, "install_unit unit")?;
@@ -31,7 +31,7 @@ fn vms_are_limited_and_outlive_a_stock_unit() -> Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn vms_are_limited_and_outlive_the_packaged_unit() -> Result<()> {
     with_host("systemd-packaged", &PACKAGED_UNIT.replace("=/usr/bin/", "=/usr/local/bin/"), |node| {
         step(node, "useradd --system --home-dir /var/lib/muster --groups kvm muster")?;

@@ -50,14 +50,14 @@ pub fn with_debian(name: &str, suite: &str, body: impl FnOnce(&Folder, &Node) ->
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn debian_12_boots_reboots_and_powers_off() -> Result<()> {
     boots_reboots_and_powers_off("bookworm")
 }
 
 /// Its cloud-init has the renamed services that current Ubuntu releases have too.
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn debian_13_boots_reboots_and_powers_off() -> Result<()> {
     boots_reboots_and_powers_off("trixie")
 }

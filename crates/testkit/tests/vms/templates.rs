@@ -7,7 +7,7 @@ use testkit::{Cluster, Folder, Shell, Start, guest_image};
 const COUNTER: &str = "sh -c 'echo booted >>/boots; while sleep 0.2; do n=$((n+1)); echo $n >/count; done'";
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn clones_continue_anywhere_and_share_no_identity() {
     Folder::scenario("clones", |folder| {
         let cluster = Cluster::start(folder, 3)?;
@@ -47,7 +47,7 @@ fn clones_continue_anywhere_and_share_no_identity() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_suspended_vm_continues_on_another_node() {
     Folder::scenario("suspend", |folder| {
         let cluster = Cluster::start(folder, 3)?;
@@ -79,7 +79,7 @@ fn a_suspended_vm_continues_on_another_node() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn another_qemu_refuses_a_template_and_loses_no_suspended_vm() {
     Folder::scenario("other-qemu", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
@@ -105,7 +105,7 @@ fn another_qemu_refuses_a_template_and_loses_no_suspended_vm() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_sandbox_is_closed_while_it_runs_and_its_clones_are_called_open() {
     Folder::scenario("closed-later", |folder| {
         let cluster = Cluster::start(folder, 1)?;

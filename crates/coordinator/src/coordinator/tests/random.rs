@@ -201,7 +201,7 @@ fn invariants_hold_whatever_happens() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn invariants_hold_for_more_seeds() {
     check(SHORT_SEEDS..SEEDS);
 }

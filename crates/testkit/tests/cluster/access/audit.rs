@@ -99,7 +99,7 @@ fn kafka_admin(folder: &Folder, node: &Node, login: [&str; 2], requests: &[&str]
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn entries_outlast_a_lost_leader_a_flood_and_a_stop() {
     const FLOOD: u64 = 500;
     Folder::scenario("audit-faults", |folder| {

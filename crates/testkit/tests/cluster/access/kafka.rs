@@ -126,7 +126,7 @@ fn producers_run_through_a_trial_without_an_error() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn stock_clients_log_in_with_each_mechanism() {
     use Library::*;
     with_site("kafka-mechanisms", 1, &[], |site| {
@@ -165,7 +165,7 @@ fn stock_clients_log_in_with_each_mechanism() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn kafkas_tools_manage_users_and_acls() {
     with_site("kafka-acls", 1, &[], |site| {
         enable(site.node)?;
@@ -212,7 +212,7 @@ fn kafkas_tools_manage_users_and_acls() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_pattern_follows_rights_across_reauthentication() {
     with_site("kafka-pattern", 1, &["--kafka-reauthenticate-after", "2s"], |site| {
         // The consumer subscribes to `.hop-orders`.
@@ -241,7 +241,7 @@ fn a_pattern_follows_rights_across_reauthentication() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn idle_strangers_lock_nobody_out() {
     with_site("kafka-strangers", 1, &[], |site| {
         enable(site.node)?;

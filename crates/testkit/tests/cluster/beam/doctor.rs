@@ -75,7 +75,7 @@ fn ensure_tls_is_named_and_partitioned(home: &Path) -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn cookie_and_certificates_are_read_however_saved() {
     Folder::scenario("beam-doctor-inputs", |folder| {
         let home = folder.path();

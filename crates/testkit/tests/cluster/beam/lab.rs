@@ -42,7 +42,7 @@ fn ensure_no_process_in(folder: &Path) -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn real_nodes_start_100_times_of_100() {
     Folder::scenario("beam-starts", |folder| {
         let home = folder.path();

@@ -21,7 +21,7 @@ fn start_kafka(folder: &Folder, settings: &[(&str, &str)]) -> anyhow::Result<Kaf
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn transactions_compaction_and_retention_are_followed_and_losses_are_noticed() {
     Folder::scenario("link-kafka", |folder| {
         let settings = [
@@ -73,7 +73,7 @@ fn transactions_compaction_and_retention_are_followed_and_losses_are_noticed() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_link_logs_in_over_tls_and_copies_acls() {
     Folder::scenario("link-login", |folder| {
         let new = Cluster::start(folder, 1)?;
@@ -138,7 +138,7 @@ END"#))?;
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_streams_application_moves_without_counting_twice() {
     Folder::scenario("link-streams", |folder| {
         let mut old = Kafka::start_with(&java()?, folder, 3, &[("default.replication.factor", "3".into())])?;

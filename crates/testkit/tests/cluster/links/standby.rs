@@ -57,7 +57,7 @@ fn a_promoted_copy_has_the_same_offsets_positions_and_schemas() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_standby_survives_its_nodes_and_takes_over_from_a_dead_source() {
     Folder::scenario("standby", |folder| {
         let mut old = source(folder)?;
@@ -94,7 +94,7 @@ fn a_standby_survives_its_nodes_and_takes_over_from_a_dead_source() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_tiered_copy_continues_after_a_recovery_and_takes_new_producers() {
     Folder::scenario("link-recovered", |folder| {
         let old = source(folder)?;
@@ -123,7 +123,7 @@ fn a_tiered_copy_continues_after_a_recovery_and_takes_new_producers() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_promotion_names_a_partition_without_a_leader() {
     Folder::scenario("link-leaderless", |folder| {
         let old = source(folder)?;
@@ -151,7 +151,7 @@ fn a_promotion_names_a_partition_without_a_leader() {
 /// MirrorMaker left negative lags (KAFKA-12635, redpanda#4589) and missed the first records of new topics (KAFKA-4668). Redpanda
 /// trimmed too much after a restart (redpanda#30785), and a first draft only when new records came (#28142).
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn emptied_trimmed_and_later_topics_keep_their_offsets() {
     Folder::scenario("link-offsets", |folder| {
         let old = source(folder)?;

@@ -96,7 +96,7 @@ fn output_formats() -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn nodes() -> anyhow::Result<()> {
     try_page("nodes", "docs/operate/nodes.md")
 }
@@ -127,13 +127,13 @@ fn apps() -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn http_entrance() -> anyhow::Result<()> {
     try_page("http_entrance", "docs/guides/http-entrance.md")
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn compose() -> anyhow::Result<()> {
     try_page("compose", "docs/guides/compose.md")
 }
@@ -159,13 +159,13 @@ fn vm_programs() -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn getting_started() -> anyhow::Result<()> {
     try_page("getting_started", "docs/guides/getting-started.md")
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn virtual_machines() -> anyhow::Result<()> {
     try_page("virtual_machines", "docs/guides/virtual-machines.md")
 }
@@ -176,13 +176,13 @@ fn topics_and_clients() -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn secrets() -> anyhow::Result<()> {
     try_page("secrets", "docs/guides/secrets.md")
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn unchanged_peer_test_is_partitioned_and_healed() -> anyhow::Result<()> {
     try_page("unchanged_peer_test_is_partitioned_and_healed", "docs/guides/erlang-tests.md")
 }
@@ -203,13 +203,13 @@ fn backup_and_recovery() -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn vm_disks() -> anyhow::Result<()> {
     try_page("vm_disks", "docs/guides/vm-disks.md")
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn replicated_volumes() -> anyhow::Result<()> {
     try_page("replicated_volumes", "docs/guides/replicated-volumes.md")
 }
@@ -225,7 +225,7 @@ fn keys_leases_locks() -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn troubleshooting() -> anyhow::Result<()> {
     try_page("troubleshooting", "docs/operate/troubleshooting.md")
 }
@@ -236,7 +236,7 @@ fn inside_nodes() -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn jobs() -> anyhow::Result<()> {
     try_page("jobs", "docs/guides/jobs.md")
 }

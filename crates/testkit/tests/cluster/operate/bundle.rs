@@ -97,7 +97,7 @@ fn a_bundle_has_every_node_and_no_secret() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn what_a_guest_knows_and_prints_stays_out() {
     Folder::scenario("bundle-vm", |folder| {
         let mut cluster = Cluster::prepare(folder, 1)?;

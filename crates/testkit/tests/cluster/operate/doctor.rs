@@ -121,7 +121,7 @@ fn every_node_is_checked_from_every_other() -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-long, needs root"]
+#[ignore = "part of the long suite, needs root"]
 fn disks_that_are_full_or_hang_are_errors() {
     Folder::scenario("doctor-disks", |folder| {
         let mut node = Node::new("node1", folder.path())?;
@@ -145,7 +145,7 @@ fn disks_that_are_full_or_hang_are_errors() {
 }
 
 #[test]
-#[ignore = "part of make test-long, needs ../shared/released"]
+#[ignore = "part of the long suite, needs ../shared/released"]
 fn nodes_of_the_release_are_named_and_left_alone() {
     Folder::scenario("doctor-mixed", |folder| {
         let mut cluster = Cluster::prepare(folder, 2)?;

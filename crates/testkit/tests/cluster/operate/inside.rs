@@ -24,7 +24,7 @@ fn above(value: &Value, least: f64) -> bool {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn load_queues_restarts_and_silent_nodes_are_shown() {
     Folder::scenario("inside", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -120,7 +120,7 @@ fn top_refreshes_in_a_terminal_and_outlives_its_node() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_vm_shows_its_use_and_why_it_restarted() {
     Folder::scenario("inside-vm", |folder| {
         let cluster = Cluster::start(folder, 1)?;

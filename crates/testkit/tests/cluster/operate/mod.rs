@@ -13,7 +13,7 @@ mod packages;
 mod prometheus;
 mod usage;
 
-/// Whether `make test-long` runs this.
+/// Whether `make test WHAT=long` runs this.
 fn long_form() -> bool {
     std::env::var_os("TEST_LONG").is_some()
 }

@@ -1,4 +1,4 @@
-//! What the packages rely on. `make test-packages` tests the packages themselves.
+//! What the packages rely on. `make test WHAT=packages` tests the packages themselves.
 
 use anyhow::ensure;
 use testkit::{Cluster, Folder, Node, Shell, Start};

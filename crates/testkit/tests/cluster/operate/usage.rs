@@ -60,7 +60,7 @@ fn sizes_agree_everywhere_and_follow_rights() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn history_outlives_its_node_and_allows_a_restore() {
     Folder::scenario("history", |folder| {
         let mut cluster = sampling(folder, 3)?;
@@ -90,7 +90,7 @@ fn history_outlives_its_node_and_allows_a_restore() {
 }
 
 #[test]
-#[ignore = "part of make test-long, needs root"]
+#[ignore = "part of the long suite, needs root"]
 fn a_filling_disk_says_what_fills_it_and_when() {
     Folder::scenario("forecast", |folder| {
         let disk = SmallDisk::mount(&folder.path().join("node1"), 1_024)?;

@@ -7,7 +7,7 @@ use super::unpack_fixture;
 use crate::support::PATIENCE;
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn the_data_directory_of_0_2_is_whole_and_writable() {
     Folder::scenario("released-data", |folder| {
         unpack_fixture("release-106c85a", folder)?;
@@ -24,7 +24,7 @@ fn the_data_directory_of_0_2_is_whole_and_writable() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_backup_of_0_2_restores_everything() {
     Folder::scenario("released-backup", |folder| {
         unpack_fixture("release-106c85a", folder)?;

@@ -104,7 +104,7 @@ fn the_columns_and_indexes_of_0_3_answer_queries() {
 }
 
 #[test]
-#[ignore = "part of make test-long, needs ../shared/released"]
+#[ignore = "part of the long suite, needs ../shared/released"]
 fn guests_that_0_3_has_saved_continue() {
     Folder::scenario("released-guests", |folder| {
         let mut cluster = Cluster::prepare(folder, 1)?;

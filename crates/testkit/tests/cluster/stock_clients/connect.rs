@@ -33,7 +33,7 @@ exactly.once.source.support=enabled
 ";
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_standalone_worker_copies_a_file() {
     Folder::scenario("connect-standalone", |folder| {
         let mut brokers = Brokers::start(folder, &[])?;
@@ -48,7 +48,7 @@ fn a_standalone_worker_copies_a_file() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_distributed_worker_copies_a_file_exactly_once() {
     Folder::scenario("connect-distributed", |folder| {
         let mut brokers = Brokers::start(folder, &[])?;

@@ -13,7 +13,7 @@ const CONSUMER: &str = "consumer.ConsoleConsumer";
 const GROUPS: &str = "consumer.group.ConsumerGroupCommand";
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_topic_and_a_group_from_creation_to_deletion() {
     Folder::scenario("everyday-tools", |folder| {
         let brokers = Brokers::start(folder, &[])?;

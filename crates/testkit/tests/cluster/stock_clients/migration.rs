@@ -19,7 +19,7 @@ const WATCHER: usize = 1;
 const MEMBERS: usize = 2;
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_group_changes_its_protocol_both_ways() {
     Folder::scenario("migration", |folder| {
         let mut brokers = Brokers::start(folder, &[TOPIC])?;

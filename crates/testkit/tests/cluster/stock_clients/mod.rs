@@ -1,6 +1,6 @@
 //! Stock Kafka clients and tools, while nodes are killed. `crates/testkit/clients/README.md` describes their programs.
 //!
-//! `make test-apache-kafka` runs the same tests against Apache Kafka, which shows that they expect what Kafka does.
+//! `make test WHAT=apache-kafka` runs the same tests against Apache Kafka, which shows that they expect what Kafka does.
 
 mod brokers;
 pub mod client;
@@ -25,7 +25,7 @@ const PARTITIONS: usize = 3;
 /// Longer than the timeouts after which clients try again: 30 s for requests, 45 s for sessions.
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// Whether this is `make interop`, which has time for more tools and more failures than the other targets.
+/// Whether this is `make test WHAT=interop`, which has time for more tools and more failures than the other targets.
 fn long_form() -> bool {
     std::env::var_os("TEST_INTEROP").is_some()
 }

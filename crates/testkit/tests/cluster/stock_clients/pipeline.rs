@@ -14,19 +14,19 @@ const PRODUCER: usize = 0;
 const CONSUMERS: usize = 2;
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn kafka_clients_for_java() {
     check("java", Library::Java, &["consumer", "classic"]);
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn confluent_kafka() {
     check("confluent-kafka", Library::ConfluentKafka, &["classic", "consumer"]);
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn kafka_python() {
     check("kafka-python", Library::KafkaPython, &["classic"]);
 }
@@ -37,19 +37,19 @@ fn franz_go() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn kafka_clients_3_for_java() {
     check("java-3", Library::Java3, &["classic"]);
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn sarama() {
     check("sarama", Library::Sarama, &["classic"]);
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn kafkajs() {
     check("kafkajs", Library::KafkaJs, &["classic"]);
 }

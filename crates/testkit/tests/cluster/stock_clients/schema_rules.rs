@@ -8,7 +8,7 @@ use super::client::python;
 use super::{LIMIT, long_form};
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn other_implementations_agree_on_compatibility() {
     Folder::scenario("schema-rules", |folder| {
         let cluster = Cluster::start(folder, 1)?;

@@ -74,7 +74,7 @@ fn a_word_count_is_right() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn words_are_counted_exactly_once() {
     Folder::scenario("streams", |folder| {
         let mut brokers = Brokers::start(folder, &[INPUT, OUTPUT])?;

@@ -12,7 +12,7 @@ const COPIED_MB_MAX: u64 = 20;
 
 /// `TEST_TIERED_MB` sets the partition's size.
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_large_partition_moves_in_seconds() {
     Folder::scenario("tiers-large", |folder| {
         let megabytes: u64 = std::env::var("TEST_TIERED_MB").map_or(Ok(100), |it| it.parse())?;

@@ -5,7 +5,7 @@ use testkit::{Cluster, Folder, Start};
 use super::{LIMIT, restart, shell};
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_lost_object_holds_up_no_dead_letters() {
     Folder::scenario("tiers-dead-letters", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
@@ -37,7 +37,7 @@ fn a_lost_object_holds_up_no_dead_letters() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn an_audit_deletes_thousands_of_orphans_and_names_a_loss() {
     Folder::scenario("tiers-audit", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
@@ -60,7 +60,7 @@ fn an_audit_deletes_thousands_of_orphans_and_names_a_loss() {
 
 /// With two engines, `__meta` has a journal of its own. An older copy of it stands for a survivor that had fallen behind.
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_topic_is_tiered_again_if_a_recovery_lost_the_setting() {
     Folder::scenario("tiers-recovered", |folder| {
         let mut cluster = Cluster::prepare(folder, 1)?;

@@ -57,7 +57,7 @@ fn consumers_look_ups_and_backups_read_through_the_tier() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_full_store_loses_nothing_and_all_deletions_reach_the_objects() {
     Folder::scenario("tiers-deletion", |folder| {
         let disk = SmallDisk::mount(&folder.path().join("store"), 160)?;
@@ -91,7 +91,7 @@ fn a_full_store_loses_nothing_and_all_deletions_reach_the_objects() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn records_outlast_killed_nodes_and_a_store_that_is_slow_down_or_forgetful() {
     Folder::scenario("tiers-seaweedfs", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -144,7 +144,7 @@ fn records_outlast_killed_nodes_and_a_store_that_is_slow_down_or_forgetful() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_once_compacted_topic_survives_an_altered_object_a_new_store_and_a_restore() {
     Folder::scenario("tiers-moved", |folder| {
         let mut cluster = Cluster::start(folder, 1)?;
@@ -182,7 +182,7 @@ fn a_once_compacted_topic_survives_an_altered_object_a_new_store_and_a_restore()
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn the_greatest_timestamp_is_that_of_a_retained_record() {
     Folder::scenario("tiers-timestamps", |folder| {
         let cluster = Cluster::start(folder, 1)?;
@@ -209,7 +209,7 @@ fn the_greatest_timestamp_is_that_of_a_retained_record() {
 /// Users of Aiven's plugin saw partitions that were never uploaded (tiered-storage-for-apache-kafka#481), and followers that kept
 /// their copies (#562).
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn all_replicas_of_all_partitions_leave_the_disks() {
     Folder::scenario("tiers-replicas", |folder| {
         let cluster = Cluster::start(folder, 3)?;
@@ -228,7 +228,7 @@ fn all_replicas_of_all_partitions_leave_the_disks() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn the_metrics_agree_with_the_files_of_the_store() {
     Folder::scenario("tiers-metrics", |folder| {
         let cluster = Cluster::start(folder, 1)?;

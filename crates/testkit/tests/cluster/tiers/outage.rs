@@ -13,7 +13,7 @@ const GROWTH_MIB_MAX: u64 = 64;
 
 /// `TEST_OUTAGE_SECONDS` sets the outage's length.
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn nothing_is_lost_while_the_store_is_down_for_long() {
     Folder::scenario("tiers-outage", |folder| {
         let seconds = std::env::var("TEST_OUTAGE_SECONDS").map_or(Ok(60), |it| it.parse())?;

@@ -26,7 +26,7 @@ fn second_holder(cluster: &Cluster, shell: &Shell) -> anyhow::Result<usize> {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn copies_are_replaced_when_nodes_die_or_leave() {
     Folder::scenario("image-repair", |folder| {
         let mut cluster = Cluster::start(folder, 4)?;
@@ -52,7 +52,7 @@ fn copies_are_replaced_when_nodes_die_or_leave() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_damaged_file_is_replaced_although_nobody_reads_it() {
     Folder::scenario("image-scrub", |folder| {
         let cluster = Cluster::start(folder, 2)?;
@@ -80,7 +80,7 @@ fn a_damaged_file_is_replaced_although_nobody_reads_it() {
 
 /// A node that is alone cannot know what is needed: it may have missed an import.
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn files_are_removed_only_with_a_majority() {
     Folder::scenario("image-stale", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -101,7 +101,7 @@ fn files_are_removed_only_with_a_majority() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_vm_gets_a_sound_copy_and_keeps_it() {
     Folder::scenario("image-fetch", |folder| {
         let cluster = Cluster::start(folder, 3)?;
@@ -125,7 +125,7 @@ fn a_vm_gets_a_sound_copy_and_keeps_it() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_vm_is_updated_and_fails_over_to_its_image() {
     Folder::scenario("image-failover", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;

@@ -7,7 +7,7 @@ use testkit::{Cluster, Folder, SmallDisk, Start};
 use super::{PATIENCE, Shell, wait_unfinished};
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_path_is_imported_again_only_if_it_has_changed() {
     Folder::scenario("image-path", |folder| {
         let cluster = Cluster::start(folder, 1)?;
@@ -32,7 +32,7 @@ fn a_path_is_imported_again_only_if_it_has_changed() {
 }
 
 #[test]
-#[ignore = "part of make test-vms, needs root"]
+#[ignore = "part of the vms suite, needs root"]
 fn imports_that_are_too_large_leave_the_node_unharmed() {
     Folder::scenario("image-full", |folder| {
         let disk = SmallDisk::mount(&folder.path().join("small"), 400)?;

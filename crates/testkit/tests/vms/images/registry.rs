@@ -58,7 +58,7 @@ fn serve(folder: &Folder, private: bool) -> anyhow::Result<(Process, SocketAddr)
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn every_source_gives_the_same_image_and_it_runs() {
     Folder::scenario("image-sources", |folder| {
         let mut cluster = Cluster::prepare(folder, 1)?;
@@ -146,7 +146,7 @@ fn log_in(folder: &Folder, shell: &Shell) -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_pull_ends_with_its_client() {
     Folder::scenario("image-cancel", |folder| {
         let cluster = Cluster::start(folder, 1)?;

@@ -18,7 +18,7 @@ enum Fault {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_failure_before_the_commit_costs_nothing() -> Result<()> {
     use Fault::{Cut, SourceDaemon, TargetDaemon, TargetHypervisor, TargetMachine, TargetShim};
     scenario("move-faults", |folder, witness| {
@@ -59,7 +59,7 @@ fn a_failure_before_the_commit_costs_nothing() -> Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_guest_fails_over_from_its_source_and_from_its_target() -> Result<()> {
     scenario("move-failover", |folder, witness| {
         let mut cluster = Cluster::start(folder, 3)?;

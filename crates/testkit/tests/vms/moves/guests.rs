@@ -13,7 +13,7 @@ use super::{READER, begin_slow_move, ensure_only_on, ensure_undisturbed, shell, 
 use crate::witness::{PATIENCE, Witness, console_ticks, isolated, scenario};
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_guest_takes_its_disks_connections_and_console_along() -> Result<()> {
     scenario("move", |folder, witness| {
         let cluster = Cluster::start(folder, 3)?;
@@ -48,7 +48,7 @@ fn a_guest_takes_its_disks_connections_and_console_along() -> Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_clone_a_replica_an_attempt_and_a_guest_with_a_role_move_in_a_drain() -> Result<()> {
     isolated("move-drain", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -110,7 +110,7 @@ const ALPHABET: &[u8] = b"\xba\xf8\x03\xb3\x61\x88\xd8\xee\xb0\x0a\xee\xfe\xc3\x
 const PARTITION: &[u8] = b"\x80\x00\x02\x00\x83\x00\x02\x00\x00\x08\x00\x00\x00\x08";
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_whole_system_without_an_agent_moves() -> Result<()> {
     isolated("move-system", |folder| {
         let disk = File::create(folder.path().join("alphabet.raw"))?;
@@ -165,7 +165,7 @@ fn let_decide(cluster: &mut Cluster) -> Result<()> {
 
 /// Emulated QEMU 7.2 loses writes between the passes of a copy, unless the memory has an odd size.
 #[test]
-#[ignore = "part of make test-vms, needs root"]
+#[ignore = "part of the vms suite, needs root"]
 fn both_memories_are_equal_and_wait_for_the_decision() -> Result<()> {
     scenario("move-memory", |folder, witness| {
         let (mut cluster, _) = halt_between_hosts(folder, witness)?;
@@ -183,7 +183,7 @@ fn both_memories_are_equal_and_wait_for_the_decision() -> Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-vms, needs root"]
+#[ignore = "part of the vms suite, needs root"]
 fn the_next_daemon_of_the_source_waits_for_the_decision_too() -> Result<()> {
     scenario("move-adopted", |folder, witness| {
         let (mut cluster, shell) = halt_between_hosts(folder, witness)?;

@@ -10,7 +10,7 @@ use crate::disks::LIMIT;
 use crate::witness::{PATIENCE, scenario};
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_change_in_the_middle_ends_the_move() -> Result<()> {
     scenario("move-changes", |folder, witness| {
         let cluster = Cluster::start(folder, 3)?;
@@ -59,7 +59,7 @@ const DIRTY: &str = "static volatile char memory[16 << 20];
 void _start(void) { for (unsigned at = 0;; at += 4096) memory[at % sizeof memory] |= 1; }";
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_guest_that_outruns_the_copy_stays() -> Result<()> {
     scenario("move-outrun", |folder, witness| {
         let cluster = Cluster::start(folder, 2)?;
@@ -80,7 +80,7 @@ fn a_guest_that_outruns_the_copy_stays() -> Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-vms, needs root"]
+#[ignore = "part of the vms suite, needs root"]
 fn a_target_without_room_or_the_port_is_refused() -> Result<()> {
     scenario("move-room", |folder, witness| {
         let mut cluster = Cluster::prepare(folder, 3)?;

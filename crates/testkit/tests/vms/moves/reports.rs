@@ -7,7 +7,7 @@ use super::{READER, begin_slow_move, ensure_only_on, ensure_undisturbed, shell, 
 use crate::witness::{isolated, scenario};
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn disks_stay_sparse_and_changeable_and_a_reboot_ends_a_move() -> Result<()> {
     scenario("move-disks", |folder, witness| {
         let cluster = Cluster::start(folder, 3)?;
@@ -51,7 +51,7 @@ const DESCRIBE: &str = "echo 3 >/proc/sys/vm/drop_caches
     hostname";
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn two_guests_swap_hosts_with_their_clocks_secrets_checks_and_metrics() -> Result<()> {
     isolated("move-swap", |folder| {
         let cluster = Cluster::start(folder, 3)?;
@@ -105,7 +105,7 @@ fn two_guests_swap_hosts_with_their_clocks_secrets_checks_and_metrics() -> Resul
 
 /// The target must not give the guest a set-up of its own making (kubevirt#6598).
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_clone_is_not_set_up_again_when_it_moves() -> Result<()> {
     isolated("move-clone", |folder| {
         let cluster = Cluster::start(folder, 2)?;

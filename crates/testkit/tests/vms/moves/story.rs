@@ -37,7 +37,7 @@ const BALANCED: &str = "select (select sum(abalance) from pgbench_accounts) = su
                         and (select sum(bbalance) from pgbench_branches) = sum(delta) from pgbench_history";
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn every_host_of_the_shop_is_rebooted_under_load() -> Result<()> {
     isolated("serviced-hosts", |folder| {
         let (mut cluster, entrances) = start_with_entrances(folder)?;
@@ -86,13 +86,13 @@ fn every_host_of_the_shop_is_rebooted_under_load() -> Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn postgresql_moves_with_its_local_volume() -> Result<()> {
     isolated("pgbench-local", |folder| move_under_pgbench(folder, 1))
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn postgresql_moves_on_a_replicated_volume() -> Result<()> {
     isolated("pgbench-replicated", |folder| move_under_pgbench(folder, 3))
 }

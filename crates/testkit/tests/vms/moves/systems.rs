@@ -10,7 +10,7 @@ use crate::witness::{PATIENCE, isolated};
 
 /// The target copies the kernel with which the guest has booted, and hands it on (incus#3818).
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_guest_keeps_the_kernel_of_its_first_host() {
     Folder::scenario("move-kernel", |folder| {
         let mut cluster = Cluster::prepare(folder, 3)?;
@@ -37,7 +37,7 @@ fn a_guest_keeps_the_kernel_of_its_first_host() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn debian_moves_with_its_memory_and_reboots_on_the_new_host() -> Result<()> {
     let image = crate::systems::image("bookworm")?;
     isolated("move-debian", |folder| {

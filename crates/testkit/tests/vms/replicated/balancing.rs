@@ -7,7 +7,7 @@ use testkit::volumes::await_whole;
 use testkit::{Cluster, Folder, Start};
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_replica_moves_at_its_rate_and_has_every_write() {
     Folder::scenario("volume-balancing", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;

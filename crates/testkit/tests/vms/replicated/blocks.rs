@@ -26,7 +26,7 @@ fn await_equal(shell: &Shell) -> Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn stock_clients_read_what_they_have_written() {
     Folder::scenario("nbd", |folder| {
         let cluster = Cluster::start(folder, 3)?;
@@ -47,7 +47,7 @@ fn stock_clients_read_what_they_have_written() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn replicas_catch_up_and_are_repaired_and_rebuilt() {
     Folder::scenario("repair", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -91,7 +91,7 @@ fn replicas_catch_up_and_are_repaired_and_rebuilt() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_full_or_stuck_disk_of_one_replica_disturbs_nothing_else() {
     Folder::scenario("bad-disk", |folder| {
         let disk = LoopDisk::mount(&folder.path().join("disk"), 1_024)?;

@@ -23,7 +23,7 @@ enum Fault {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn postgresql_keeps_every_confirmed_commit() -> Result<()> {
     let rounds = std::env::var("MUSTER_ROUNDS").map_or(Ok(ROUNDS), |text| text.parse()).context("MUSTER_ROUNDS")?;
     isolated("postgresql", |folder| {

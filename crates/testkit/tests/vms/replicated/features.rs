@@ -23,7 +23,7 @@ fn start(folder: &Folder, nodes: usize, flags: &str) -> Result<(Cluster, Shell)>
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_replicated_volume_grows_and_is_copied_and_restored() {
     Folder::scenario("copies", |folder| {
         let (cluster, shell) = start(folder, 3, "--replicas 3")?;
@@ -43,7 +43,7 @@ fn a_replicated_volume_grows_and_is_copied_and_restored() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_volume_is_moved_and_converted_and_outlives_its_nodes() {
     Folder::scenario("moves", |folder| {
         let (mut cluster, shell) = start(folder, 4, "--node node2")?;
@@ -68,7 +68,7 @@ fn a_volume_is_moved_and_converted_and_outlives_its_nodes() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn a_guest_writes_through_restarts_and_a_recovery_keeps_its_files() {
     Folder::scenario("restarts", |folder| {
         let (mut cluster, shell) = start(folder, 3, "--replicas 3")?;
@@ -99,7 +99,7 @@ fn a_guest_writes_through_restarts_and_a_recovery_keeps_its_files() {
 }
 
 #[test]
-#[ignore = "part of make test-vms"]
+#[ignore = "part of the vms suite"]
 fn apps_and_jobs_keep_their_files_through_a_drain_a_failover_and_a_restore() {
     Folder::scenario("workloads", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;

@@ -40,7 +40,7 @@ fn a_node_renews_its_certificate() {
 }
 
 #[test]
-#[ignore = "part of make test-long, needs an idle machine"]
+#[ignore = "part of the long suite, needs an idle machine"]
 fn nodes_renew_their_certificates_under_load() {
     Folder::scenario("tls-renewal", |folder| {
         // By its third certificate, a node's first one has expired.

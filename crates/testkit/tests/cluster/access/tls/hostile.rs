@@ -16,7 +16,7 @@ const GROWTH_MIB_MAX: u64 = 400;
 const PUT: &str = "PUT /v1/kv/a HTTP/1.1\r\nconnection: close\r\ncontent-type: application/json\r\n";
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn users_get_in_during_floods() -> anyhow::Result<()> {
     isolated("hostile", |folder| {
         let maximum = getrlimit(Resource::Nofile).maximum;

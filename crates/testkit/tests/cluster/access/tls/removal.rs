@@ -9,7 +9,7 @@ use super::background;
 use crate::support::{PATIENCE, wait_tolerant, wait_voters};
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_removed_node_is_cut_off_at_once() {
     Folder::scenario("tls-removal", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;

@@ -8,7 +8,7 @@ use super::{attach, comes_to_say, contains, items, json, refuses, says, start_sh
 use crate::support::PATIENCE;
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn every_operation_works_on_three_erlang_and_two_elixir_nodes() {
     Folder::scenario("beam-operations", |folder| {
         let nodes = start_shop(folder, &["--size", "5", "--elixir", "2"])?;

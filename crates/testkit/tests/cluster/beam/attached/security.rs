@@ -90,7 +90,7 @@ fn is_in_a_file(path: &Path, text: &str) -> anyhow::Result<bool> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn viewers_see_no_data_and_prefixes_hold() {
     Folder::scenario("beam-roles", |folder| {
         let (nodes, cluster) = (start_shop(folder, &["--size", "1"])?, Cluster::start(folder, 1)?);

@@ -46,7 +46,7 @@ fn another_node_takes_over_from_a_killed_holder() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_holder_that_drains_or_reaches_nothing_is_replaced() {
     Folder::scenario("beam-adoption", |folder| {
         let (nodes, cluster) = (start_shop(folder, &["--size", "1"])?, Cluster::start(folder, 2)?);

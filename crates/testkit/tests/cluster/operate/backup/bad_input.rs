@@ -81,7 +81,7 @@ fn a_damaged_backup_is_refused_and_leaves_nothing() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_restore_that_is_interrupted_leaves_nothing() {
     Folder::scenario("backup-interrupted", |folder| {
         backed_up(folder, "")?;

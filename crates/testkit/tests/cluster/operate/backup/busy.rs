@@ -172,7 +172,7 @@ fn a_backup_under_load_has_every_confirmed_record() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn so_have_backups_during_compaction_retention_and_changes_of_leaders() {
     Folder::scenario("backup-busy-leaders", |folder| {
         scenario(folder, 3, |cluster, shell, writers| {

@@ -70,7 +70,7 @@ fn a_damaged_earlier_backup_is_reported_until_it_is_deleted() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_lost_volume_is_named_and_its_backups_are_kept() {
     Folder::scenario("backup-lost-volume", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
@@ -94,7 +94,7 @@ fn a_lost_volume_is_named_and_its_backups_are_kept() {
 }
 
 #[test]
-#[ignore = "part of make test-long, needs ../shared/released"]
+#[ignore = "part of the long suite, needs ../shared/released"]
 fn the_holes_that_0_2_left_are_named_and_not_inherited() {
     Folder::scenario("backup-of-0-2", |folder| {
         let mut cluster = Cluster::prepare(folder, 1)?;
@@ -148,7 +148,7 @@ fn a_damaged_image_is_named_and_its_backups_are_kept() {
 }
 
 #[test]
-#[ignore = "part of make test-long, needs ../shared/released"]
+#[ignore = "part of the long suite, needs ../shared/released"]
 fn a_held_cluster_does_not_repeat_a_complete_backup() {
     Folder::scenario("backup-held", |folder| {
         let mut cluster = Cluster::prepare(folder, 1)?;

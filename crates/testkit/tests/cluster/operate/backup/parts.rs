@@ -75,7 +75,7 @@ fn a_schedule_makes_backups_and_deletes_old_ones() {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_running_vm_comes_back_with_its_image_and_its_files() {
     Folder::scenario("backup-vm", |folder| {
         let cluster = Cluster::start(folder, 2)?;

@@ -8,7 +8,7 @@ use crate::stock_clients::client::installed;
 use crate::support::PATIENCE;
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn a_cluster_comes_back_from_s3() {
     Folder::scenario("backup-s3", |folder| {
         let (cluster, port, moto) = (Cluster::start(folder, 1)?, free_port()?, installed("s3")?);

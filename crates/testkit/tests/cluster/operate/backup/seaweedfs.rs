@@ -29,7 +29,7 @@ fn serve(shell: &Shell, port: u16) -> anyhow::Result<Process> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn records_come_back_from_a_real_s3_server() {
     Folder::scenario("backup-seaweedfs", |folder| {
         let port = free_port()?;

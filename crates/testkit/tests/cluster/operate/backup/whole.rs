@@ -158,7 +158,7 @@ fn compare(shell: &Shell, before: &Before) -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of make test-long"]
+#[ignore = "part of the long suite"]
 fn three_nodes_come_back_from_a_backup_under_load() {
     Folder::scenario("backup-whole", |folder| {
         let before = back_up_under_load(folder)?;
