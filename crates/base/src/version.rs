@@ -46,6 +46,7 @@ impl ClusterVersion {
     pub const V3: ClusterVersion = ClusterVersion(3);
     /// The cluster has Kafka's broker settings, and partitions date records that have no timestamp.
     pub const V4: ClusterVersion = ClusterVersion(4);
+    /// Volumes can be replicated, topics tiered or linked, and VMs moved live. Checkpoints have duplicates and amendments.
     /// Templates name the features of their processor, and guests under KVM have a real-time clock. Clusters of more than
     /// nine nodes get news from the voters instead of gossip from everybody, and place partitions in copysets.
     pub const V5: ClusterVersion = ClusterVersion(5);
@@ -55,7 +56,8 @@ impl ClusterVersion {
     /// The lowest that this binary still works at.
     pub const OLDEST: ClusterVersion = ClusterVersion::V1;
     /// The highest that a release supports. The fixtures of it and of everything below never change.
-    pub const RELEASED: ClusterVersion = ClusterVersion::V4;
+    /// While this equals [`Self::NEWEST`], the next new command, field or format must add a version.
+    pub const RELEASED: ClusterVersion = ClusterVersion::V5;
 }
 
 impl Default for ClusterVersion {
