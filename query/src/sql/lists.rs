@@ -1,12 +1,11 @@
 //! Lists in PostgreSQL's notation, such as `{a,"b c",NULL}`, as parameters and literals.
 
 use datafusion::error::Result;
-use datafusion::sql::sqlparser::ast::{
-    ArrayElemTypeDef, BinaryOperator, DataType, Expr, Query, Value, visit_expressions_mut,
-};
+use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, BinaryOperator, DataType, Expr, Query, Value};
 use query_protocol::{Parameter, Sql};
 
-use super::syntax::{self, flow, null, outcome, placeholder};
+use super::syntax::{self, null, placeholder};
+use super::walk::try_rewrite_expressions;
 use crate::error::invalid;
 
 /// Spells out each list of a query. The items of a parameter become further parameters, which get their type as any other does.
@@ -27,7 +26,7 @@ impl Lists {
         let mut lists =
             Lists { parameters: sql.parameters.clone(), first_items: Vec::new(), is_dry_run: sql.is_dry_run };
         lists.parameters.resize(count.min(super::parameters::PARAMETERS_MAX), Parameter::default());
-        outcome(visit_expressions_mut(query, |expr| flow(lists.rewrite(expr))))?;
+        try_rewrite_expressions(query, |expr| lists.rewrite(expr))?;
         Ok(lists)
     }
 

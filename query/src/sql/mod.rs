@@ -24,6 +24,7 @@ mod syntax;
 mod tables;
 mod times;
 mod unnest;
+mod walk;
 mod zeros;
 
 use std::sync::Arc;

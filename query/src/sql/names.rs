@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use datafusion::arrow::datatypes::Fields;
 use datafusion::sql::sqlparser::ast::{
-    Expr, GroupByExpr, Ident, ObjectNamePart, OrderByKind, Query, Select, SelectItem, SetExpr, VisitMut, VisitorMut,
+    Expr, GroupByExpr, Ident, ObjectNamePart, OrderByKind, Query, Select, SelectItem, SetExpr, VisitorMut,
 };
 use itertools::Itertools;
 
-use super::syntax::{Flow, normalized};
+use super::syntax::normalized;
+use super::walk::{Flow, walk_mut};
 
 /// Sets apart the columns that a query selects twice, which DataFusion refuses.
 pub const REPEAT_MARK: char = '\u{1f}';
@@ -95,7 +96,7 @@ pub fn of_result(mut spelled: Vec<Option<String>>, fields: &Fields) -> Vec<Strin
 }
 
 pub fn adjust(query: &mut Query, columns: &BTreeSet<String>) {
-    let _ = query.visit(&mut Adjuster { columns });
+    let _ = walk_mut(query, &mut Adjuster { columns });
 }
 
 struct Adjuster<'a> {

@@ -4,11 +4,12 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::error::Result;
 use datafusion::logical_expr::LogicalPlan;
-use datafusion::sql::sqlparser::ast::{Expr, Query, Value, visit_expressions, visit_expressions_mut};
+use datafusion::sql::sqlparser::ast::{Expr, Query, Value};
 use query_protocol::{Parameter, Sql, SqlType};
 
 use super::output::sql_type;
-use super::syntax::{self, flow, outcome, placeholder};
+use super::syntax::{self, placeholder};
+use super::walk::{for_each_expression, try_rewrite_expressions};
 use crate::error::invalid;
 
 /// PostgreSQL's protocol counts them in 16 bits.
@@ -46,18 +47,17 @@ pub fn insert_typed(query: &mut Query, parameters: &[Parameter]) -> Result<()> {
         }
         Ok(())
     };
-    outcome(visit_expressions_mut(query, |expr| flow(insert(expr))))
+    try_rewrite_expressions(query, insert)
 }
 
 /// Gives a parameter without a type that of the cast around it.
 pub fn take_types_of_casts(query: &Query, parameters: &mut [Parameter]) {
-    let _ = visit_expressions(query, |expr| {
+    for_each_expression(query, |expr| {
         if let Expr::Cast { expr, data_type, .. } = expr
             && let Some(parameter) = placeholder(expr).and_then(|at| parameters.get_mut(at))
         {
             parameter.sql_type = parameter.sql_type.or(type_named(&data_type.to_string()));
         }
-        std::ops::ControlFlow::<()>::Continue(())
     });
 }
 

@@ -1,21 +1,20 @@
 //! Rewrites the parts of PostgreSQL's SQL that DataFusion lacks: JSON operators, and the idioms of catalog queries.
 
 use datafusion::error::{DataFusionError, Result};
-use datafusion::sql::sqlparser::ast::visit_expressions;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, DataType, Expr, Function, FunctionArguments, GroupByExpr, Ident, JoinOperator, Query, Select,
-    SelectItem, SetExpr, TableFactor, VisitMut, VisitorMut, visit_expressions_mut,
+    SelectItem, SetExpr, TableFactor, VisitorMut,
 };
 use itertools::Itertools;
 use query_protocol::{POSTGRES_SETTINGS, SqlType};
-use std::ops::ControlFlow;
 
 use super::catalog;
 use super::relations::{TableNames, Target};
-use super::syntax::{self, Flow, flow, idents, last_name, null, outcome, template};
+use super::syntax::{self, idents, last_name, null, template};
+use super::walk::{Flow, flow, has_expression, rewrite_expressions, walk_mut};
 
 pub fn translate(query: &mut Query, user: &str, names: &TableNames) -> Result<()> {
-    outcome(query.visit(&mut Translator { user, names }))
+    walk_mut(query, &mut Translator { user, names })
 }
 
 struct Translator<'a> {
@@ -36,11 +35,10 @@ impl VisitorMut for Translator<'_> {
             && matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty())
         {
             let mut items = select.projection.clone();
-            let _ = visit_expressions_mut(&mut items, |expr| {
+            rewrite_expressions(&mut items, |expr| {
                 if matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_)) {
                     *expr = syntax::null();
                 }
-                Flow::Continue(())
             });
             return flow(
                 syntax::query(&format!("select {} where false", items.iter().join(", ")))
@@ -220,13 +218,10 @@ impl Translator<'_> {
 }
 
 fn names_other_table(condition: &Option<Expr>, own: &str) -> bool {
-    let found = visit_expressions(condition, |expr| match expr {
-        Expr::CompoundIdentifier(parts) if parts.iter().all(|part| syntax::normalized(part) != own) => {
-            ControlFlow::Break(())
-        }
-        _ => ControlFlow::Continue(()),
-    });
-    found.is_break()
+    has_expression(condition, |expr| match expr {
+        Expr::CompoundIdentifier(parts) => parts.iter().all(|part| syntax::normalized(part) != own),
+        _ => false,
+    })
 }
 
 /// An expression that gives the value for a key, or else null.

@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::SessionState;
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Expr, GroupByExpr, Ident, LimitClause, Query, Select, TableAlias, TableFactor, VisitMut,
-    VisitorMut, visit_expressions,
+    BinaryOperator, Expr, GroupByExpr, Ident, LimitClause, Query, Select, TableAlias, TableFactor, VisitorMut,
 };
 use datafusion::sql::sqlparser::tokenizer::Span;
 use itertools::Itertools;
@@ -14,7 +13,8 @@ use query_protocol::Sql;
 
 use super::catalog::{self, Narrowing};
 use super::parameters::constant;
-use super::syntax::{self, Flow, flow, idents, last_name, normalized, outcome};
+use super::syntax::{self, idents, last_name, normalized};
+use super::walk::{Flow, flow, has_expression, walk_mut};
 use crate::error::{at, invalid};
 use crate::search::Search;
 
@@ -65,7 +65,7 @@ impl TableNames {
 pub fn resolve(query: &mut Query, names: &TableNames, state: &SessionState, sql: &Sql) -> Result<Vec<Relation>> {
     let mut resolver =
         Resolver { names, state, sql, subqueries: BTreeSet::new(), narrowings: Vec::new(), relations: Vec::new() };
-    outcome(query.visit(&mut resolver))?;
+    walk_mut(query, &mut resolver)?;
     Ok(resolver.relations)
 }
 
@@ -197,15 +197,13 @@ impl Resolver<'_> {
 
     /// Whether each row of the result comes from one row of the table alone.
     fn keeps_rows(&self, select: &Select) -> bool {
-        let combines = visit_expressions(&select.projection, |expr| match expr {
-            Expr::Function(it) if !self.state.scalar_functions().contains_key(&last_name(&it.name)) => {
-                std::ops::ControlFlow::Break(())
-            }
-            _ => std::ops::ControlFlow::Continue(()),
+        let combines = has_expression(&select.projection, |expr| match expr {
+            Expr::Function(it) => !self.state.scalar_functions().contains_key(&last_name(&it.name)),
+            _ => false,
         });
         let hides_score = select.projection.iter().any(|item| item.to_string().ends_with("AS _score"));
         let is_ungrouped = matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
-        combines.is_continue()
+        !combines
             && !hides_score
             && is_ungrouped
             && select.distinct.is_none()

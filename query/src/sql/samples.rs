@@ -1,7 +1,6 @@
 //! Keeps the sample of a topic's records from deciding what a query means.
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::arrow::array::NullArray;
@@ -11,19 +10,19 @@ use datafusion::common::{Column, DFSchema, TableReference};
 use datafusion::error::Result;
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawAggregateExpr, RawFieldAccessExpr};
 use datafusion::logical_expr::{ColumnarValue, Expr, ExprSchemable, LogicalPlan, Volatility, cast, create_udf};
-use datafusion::sql::sqlparser::ast::{self, Query, visit_expressions};
+use datafusion::sql::sqlparser::ast::{self, Query};
 
 use super::syntax::normalized;
+use super::walk::for_each_expression;
 use crate::records::Marked;
 
 /// The names in a query that do not say which table they belong to.
 pub fn bare_names(query: &Query) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
-    let _ = visit_expressions(query, |expr| {
+    for_each_expression(query, |expr| {
         if let ast::Expr::Identifier(name) = expr {
             names.extend([normalized(name), name.value.clone()]);
         }
-        ControlFlow::<()>::Continue(())
     });
     names
 }

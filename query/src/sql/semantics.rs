@@ -4,11 +4,12 @@ use datafusion::error::{DataFusionError, Result};
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, BinaryOperator, DataType, Distinct, ExactNumberInfo, Expr, Function, FunctionArguments, LimitClause,
     OrderByKind, Query, SelectItem, SetExpr, SetOperator, SetQuantifier, TableFactor, TypedString, UnaryOperator,
-    Value, VisitMut, VisitorMut,
+    Value, VisitorMut,
 };
 use query_protocol::SqlType;
 
-use super::syntax::{Flow, flow, last_name, normalized, null, outcome, plain_arguments, string, template};
+use super::syntax::{last_name, normalized, null, plain_arguments, string, template};
+use super::walk::{Flow, flow, walk_mut};
 use crate::error::invalid;
 
 /// Their results have no sign, so that differences would fail, and quotients have fractions.
@@ -25,7 +26,7 @@ const UNSIGNED: [&str; 9] = [
 ];
 
 pub fn align(query: &mut Query) -> Result<()> {
-    outcome(query.visit(&mut Aligner))
+    walk_mut(query, &mut Aligner)
 }
 
 struct Aligner;

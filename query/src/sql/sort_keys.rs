@@ -7,12 +7,13 @@ use std::collections::BTreeSet;
 
 use datafusion::error::{DataFusionError, Result};
 use datafusion::sql::sqlparser::ast::{
-    Distinct, Expr, Ident, OrderByKind, Query, SelectItem, SetExpr, TableFactor, Visit, VisitMut, Visitor, VisitorMut,
+    Distinct, Expr, Ident, OrderByKind, Query, SelectItem, SetExpr, TableFactor, Visitor, VisitorMut,
 };
 use itertools::Itertools;
 
 use super::names::{REPEAT_MARK, is_nested_field, item_name};
-use super::syntax::{self, Flow, flow, normalized, outcome};
+use super::syntax::{self, normalized};
+use super::walk::{Flow, flow, walk, walk_mut};
 use crate::error::invalid;
 
 /// Returns the query with the input columns in reach of its own keys, if that is another one. The names of its result have marks.
@@ -23,7 +24,7 @@ pub fn uncovered(query: &Query, columns: &BTreeSet<String>) -> Option<Query> {
 
 pub fn uncover_in_subqueries(query: &mut Query, columns: &BTreeSet<String>) -> Result<()> {
     let outermost = std::ptr::from_mut(outermost(query));
-    outcome(VisitMut::visit(query, &mut Subqueries { columns, outermost }))
+    walk_mut(query, &mut Subqueries { columns, outermost })
 }
 
 /// The query that orders the result, which may be in parentheses.
@@ -72,10 +73,10 @@ fn rename(query: &mut Query, columns: &BTreeSet<String>) -> bool {
         keys.extend(distinct);
     }
     let (mut selected, mut sorted) = (Mentions::new(columns), Mentions::new(columns));
-    let _ = Visit::visit(&select.projection, &mut selected);
+    let _ = walk(&select.projection, &mut selected);
     for key in &mut keys {
         if bare_name(key).is_none() {
-            let _ = Visit::visit(&**key, &mut sorted);
+            let _ = walk(&**key, &mut sorted);
         }
     }
     let is_input = |name: &str| selected.plain.contains(name) || selected.qualified.contains(name);

@@ -1,12 +1,9 @@
 //! Parses PostgreSQL's dialect, and makes pieces of syntax for rewriting.
 
-use std::ops::ControlFlow;
-
 use base::ErrorCode;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::sql::sqlparser::ast::{
-    Expr, FunctionArg, FunctionArgExpr, Ident, ObjectName, Query, Statement, Value, Visit, Visitor,
-    visit_expressions_mut,
+    Expr, FunctionArg, FunctionArgExpr, Ident, ObjectName, Query, Statement, Value, Visitor,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
@@ -15,19 +12,10 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 use query_protocol::Error;
 use query_protocol::limits::{QUERY_CHAIN_MAX, QUERY_NESTING_MAX};
 
+use super::walk::{Flow, rewrite_expressions, walk};
 use crate::error::{at, external, invalid, too_deep};
 
 const DIALECT: &PostgreSqlDialect = &PostgreSqlDialect {};
-
-pub type Flow = ControlFlow<DataFusionError>;
-
-pub fn flow(outcome: Result<()>) -> Flow {
-    outcome.map_or_else(Flow::Break, Flow::Continue)
-}
-
-pub fn outcome(flow: Flow) -> Result<()> {
-    flow.break_value().map_or(Ok(()), Err)
-}
 
 fn tokens(text: &str) -> Result<Vec<TokenWithSpan>> {
     Ok(Tokenizer::new(DIALECT, text).tokenize_with_location().map_err(ParserError::from)?)
@@ -53,7 +41,7 @@ pub fn statement(text: &str) -> Result<Statement> {
         .with_recursion_limit(4 * QUERY_NESTING_MAX)
         .with_tokens_with_locations(tokens)
         .parse_statements()?;
-    outcome(all.visit(&mut Depth(0)))?;
+    walk(&all, &mut Depth(0))?;
     <[_; 1]>::try_from(all)
         .map(|[one]| one)
         .map_err(|all| invalid(format!("a query is one statement, and this text has {}", all.len())))
@@ -102,11 +90,10 @@ pub fn query(text: &str) -> Result<Query> {
 pub fn template(text: &str, arguments: Vec<Expr>) -> Result<Expr> {
     let mut arguments: Vec<_> = arguments.into_iter().map(Some).collect();
     let mut whole = own_parser(text)?.parse_expr()?;
-    let _ = visit_expressions_mut(&mut whole, |expr| {
+    rewrite_expressions(&mut whole, |expr| {
         if let Some(at) = placeholder(expr) {
             *expr = arguments.get_mut(at).and_then(Option::take).unwrap_or_else(null);
         }
-        Flow::Continue(())
     });
     Ok(whole)
 }

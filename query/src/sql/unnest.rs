@@ -2,19 +2,19 @@
 //! `from (select *, unnest(tags) as tag from orders) orders`.
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
 
 use datafusion::error::{DataFusionError, Result};
 use datafusion::sql::sqlparser::ast::{
     Expr, Ident, Join, JoinConstraint, JoinOperator, Query, Select, SelectItem, SelectItemQualifiedWildcardKind,
-    SetExpr, TableAlias, TableFactor, TableWithJoins, VisitMut, VisitorMut, visit_expressions, visit_expressions_mut,
+    SetExpr, TableAlias, TableFactor, TableWithJoins, VisitMut, VisitorMut,
 };
 
-use super::syntax::{self, Flow, flow, last_name, normalized, outcome};
+use super::syntax::{self, last_name, normalized};
+use super::walk::{Flow, flow, has_expression, rewrite_expressions, walk_mut};
 use crate::error::invalid;
 
 pub fn move_into_tables(query: &mut Query) -> Result<()> {
-    outcome(query.visit(&mut Mover::default()))
+    walk_mut(query, &mut Mover::default())
 }
 
 #[derive(Default)]
@@ -69,14 +69,13 @@ impl Mover {
         if self.moved.is_empty() {
             return;
         }
-        let _ = visit_expressions_mut(part, |expr| {
+        rewrite_expressions(part, |expr| {
             if let Expr::CompoundIdentifier(parts) = expr
                 && let [table, column, ..] = &mut parts[..]
                 && let Some(owner) = self.moved.get(&(normalized(table), normalized(column)))
             {
                 *table = owner.clone();
             }
-            Flow::Continue(())
         });
     }
 
@@ -105,14 +104,13 @@ impl Mover {
 
     fn attach(&mut self, tables: &mut [TableWithJoins], Lateral { mut list, alias, column }: Lateral) -> Result<()> {
         let mut named = None;
-        let _ = visit_expressions_mut(&mut list, |expr| {
+        rewrite_expressions(&mut list, |expr| {
             if let Expr::CompoundIdentifier(parts) = expr {
                 if let Some(owner) = self.moved.get(&(normalized(&parts[0]), normalized(&parts[1]))) {
                     parts[0] = owner.clone();
                 }
                 named.get_or_insert(normalized(&parts[0]));
             }
-            Flow::Continue(())
         });
         // Rows that an outer join has filled with nulls must vanish too, which they would not if their table were unnested first.
         let mut candidates = Vec::new();
@@ -184,12 +182,9 @@ fn lateral(table: &TableFactor) -> Result<Option<Lateral>> {
         }
         _ => return Ok(None),
     };
-    let names_column = |expr: &Expr| match expr {
-        Expr::Identifier(_) | Expr::CompoundIdentifier(_) => ControlFlow::Break(()),
-        _ => ControlFlow::Continue(()),
-    };
+    let names_column = |expr: &Expr| matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_));
     let is_subquery = matches!(lists[..], [Expr::Subquery(_)]);
-    if is_subquery || visit_expressions(&lists, names_column).is_continue() {
+    if is_subquery || !has_expression(&lists, names_column) {
         return Ok(None);
     }
     let (Ok([list]), false) = (<[Expr; 1]>::try_from(lists), is_numbered) else {
