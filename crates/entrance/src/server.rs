@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -53,9 +54,11 @@ fn acceptor(entrance: Arc<Entrance>) -> TlsAcceptor {
 }
 
 /// Accepts connections until it is dropped. Those that are open then go on.
-pub async fn serve(entrance: Arc<Entrance>, listener: TcpListener, is_encrypted: bool) {
+///
+/// The future is boxed so that this crate compiles it, and not the caller.
+pub fn serve(entrance: Arc<Entrance>, listener: TcpListener, is_encrypted: bool) -> BoxFuture<'static, ()> {
     let files = getrlimit(Resource::Nofile).current.map_or(usize::MAX, |files| files as usize);
-    serve_at_most(entrance, listener, is_encrypted, ENTRANCE_CONNECTIONS_MAX.min(files / 4)).await;
+    Box::pin(serve_at_most(entrance, listener, is_encrypted, ENTRANCE_CONNECTIONS_MAX.min(files / 4)))
 }
 
 pub(crate) async fn serve_at_most(

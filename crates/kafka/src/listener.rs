@@ -12,6 +12,7 @@ use base::limits::{
     FETCH_SESSIONS_BYTES_MAX, GROUP_WAITS_MAX, KAFKA_CONNECTIONS_MAX, KAFKA_FRAME_BYTES_MAX, KAFKA_IDLE_TIMEOUT,
     KAFKA_REQUESTS_BYTES_MAX, KAFKA_RESPONSES_BYTES_MAX, KAFKA_SPARED_FILES,
 };
+use futures::future::BoxFuture;
 use runtime::{CancellationToken, Clock, Gauge, IoThreads, Registry, WhenWoken};
 use tls::GuestConnection;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -174,7 +175,13 @@ impl Listener {
     }
 
     /// Serves connections on `threads` until `shutdown`; then all are closed.
-    pub async fn run(mut self, threads: IoThreads, shutdown: CancellationToken) {
+    ///
+    /// The future is boxed so that this crate compiles it, and not the caller.
+    pub fn run(self, threads: IoThreads, shutdown: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(self.accept_until(threads, shutdown))
+    }
+
+    async fn accept_until(mut self, threads: IoThreads, shutdown: CancellationToken) {
         let (mut open, max) = (OpenConnections::default(), self.shared.config.connections_max);
         let mut connections = JoinSet::new();
         let mut full = false;

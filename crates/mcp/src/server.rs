@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base::ErrorCode;
+use futures::future::BoxFuture;
 use rmcp::model::{
     CacheScope, CallToolRequestParams, CallToolResponse, CallToolResult, Implementation, ListToolsResult,
     PaginatedRequestParams, ServerCapabilities, ServerConfig,
@@ -36,10 +37,15 @@ struct Server {
 
 /// Serves until standard input ends.
 ///
+/// The future is boxed so that this crate compiles it, and not the caller.
+///
 /// # Errors
 /// If the client does not speak the protocol.
-pub async fn serve(tools: Tools, backend: impl Backend) -> Result<(), OpError> {
-    let server = Server { tools, backend: Arc::new(backend), places: Arc::new(Semaphore::new(CALLS_MAX)) };
+pub fn serve(tools: Tools, backend: Arc<dyn Backend>) -> BoxFuture<'static, Result<(), OpError>> {
+    Box::pin(run_session(Server { tools, backend, places: Arc::new(Semaphore::new(CALLS_MAX)) }))
+}
+
+async fn run_session(server: Server) -> Result<(), OpError> {
     match server.serve(rmcp::transport::stdio()).await {
         Ok(running) => {
             running.waiting().await.map(drop).map_err(|error| OpError::new(ErrorCode::Internal, error.to_string()))

@@ -1,6 +1,7 @@
 //! `muster mcp`: tool calls go to a node like those of the command line, with the same login.
 
 use std::io::IsTerminal;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::Millis;
@@ -48,7 +49,7 @@ pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
         fails_over: !args.contains_id("api"),
         deadline: args.get_one("deadline").copied(),
     };
-    Ok(crate::lab::block_on(mcp::serve(tools, node))??)
+    Ok(crate::lab::block_on(mcp::serve(tools, Arc::new(node)))??)
 }
 
 fn list(tools: &Tools, format: Format) -> anyhow::Result<()> {

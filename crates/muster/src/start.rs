@@ -100,13 +100,14 @@ fn start(args: &ArgMatches, config: impl FnOnce() -> anyhow::Result<Config>) -> 
     crate::purge::start().context("cannot start the thread that returns free memory")?;
     let (format, began) = (output_format(args), Instant::now());
     let data_dir = config.data_dir.clone();
-    let ended = node::run(config, |node| {
+    let when_ready = |node: &node::Node| {
         if let Err(error) = node.follow_log_level(set_log_level) {
             tracing::warn!(%error, "cannot follow the cluster's log.level");
         }
         log.flush();
         announce(format, began, node);
-    });
+    };
+    let ended = node::run(config, Box::new(when_ready));
     drop(log);
     if ended.is_err() {
         warn_of_volumes(&data_dir);

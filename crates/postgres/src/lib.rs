@@ -69,9 +69,20 @@ impl Server {
 }
 
 /// Serves clients until it is dropped, which closes their connections.
-pub async fn serve(listener: TcpListener, acceptor: tls::Acceptor, backend: Arc<dyn Backend>, is_strict: bool) {
+///
+/// The future is boxed so that this crate compiles it, and not the caller.
+pub fn serve(
+    listener: TcpListener,
+    acceptor: tls::Acceptor,
+    backend: Arc<dyn Backend>,
+    is_strict: bool,
+) -> BoxFuture<'static, ()> {
     let places = Arc::new(Semaphore::new(POSTGRES_CONNECTIONS_MAX));
     let server = Arc::new(Server { backend, acceptor, is_strict, places, cancels: Mutex::default() });
+    Box::pin(accept(listener, server))
+}
+
+async fn accept(listener: TcpListener, server: Arc<Server>) {
     let mut starting = JoinSet::new();
     let mut by_age = Vec::new();
     let mut sessions = JoinSet::new();

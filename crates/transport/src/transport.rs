@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use base::{ClusterVersion, EndpointId, Incarnation, Mesh, Millis, NodeId};
 use dialling::Patience;
+use futures::future::BoxFuture;
 use iroh::endpoint::{
     AfterHandshakeOutcome, Connection, EndpointHooks, IdleTimeout, PortmapperConfig, QuicTransportConfig,
     QuicTransportConfigBuilder, Side, VarInt, presets,
@@ -155,9 +156,19 @@ impl Transport {
     /// [`set_members`](Self::set_members) said who they are. Must be called within a tokio runtime, which then accepts
     /// TCP connections.
     ///
+    /// The future is boxed so that this crate compiles it, and not the caller.
+    ///
     /// # Errors
     /// If the address cannot be had (naming it and the flag that changes it), or iroh does not start.
-    pub async fn bind(
+    pub fn bind<'a>(
+        config: TransportConfig,
+        supervisor: &'a Supervisor,
+        registry: &'a Registry,
+    ) -> BoxFuture<'a, Result<(Transport, Inboxes), TransportError>> {
+        Box::pin(Transport::bind_and_serve(config, supervisor, registry))
+    }
+
+    async fn bind_and_serve(
         config: TransportConfig,
         supervisor: &Supervisor,
         registry: &Registry,

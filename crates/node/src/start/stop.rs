@@ -20,9 +20,11 @@ pub(super) const TASKS_END: Duration = Duration::from_secs(3);
 
 /// Runs a node until SIGINT or SIGTERM. Calls `ready` once, when the node is a working member. Blocks.
 ///
+/// A generic `ready` would move the code of the whole node, with the core's loop, into the caller's crate and its profile.
+///
 /// # Errors
 /// If it cannot start, or stops because of a failure.
-pub fn run(config: Config, ready: impl FnOnce(&Node)) -> Result<(), NodeError> {
+pub fn run(config: Config, ready: Box<dyn FnOnce(&Node) + '_>) -> Result<(), NodeError> {
     let runtime = crate::tasks::async_runtime()?;
     let data_dir = config.data_dir.clone();
     let ends_vms = runtime.block_on(async {

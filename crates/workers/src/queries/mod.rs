@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use auth::{Identity, Principal};
 use base::{ErrorCode, GroupId, Millis, NodeId};
 use futures::channel::mpsc;
+use futures::future::BoxFuture;
 use futures::{FutureExt, SinkExt, StreamExt};
 use parking_lot::Mutex;
 use ports::{HostCall, RunQuery};
@@ -84,7 +85,7 @@ struct Queries {
 }
 
 /// Serves queries from now on. The result keeps the files up to date, and never ends.
-pub fn serve(services: &Services, engine: Arc<dyn Engine>) -> impl Future<Output = ()> + use<> {
+pub fn serve(services: &Services, engine: Arc<dyn Engine>) -> BoxFuture<'static, ()> {
     let turns = Semaphore::new(QUERIES_RUNNING_MAX);
     let queries = Arc::new(Queries {
         context: services.context.clone(),
@@ -96,7 +97,7 @@ pub fn serve(services: &Services, engine: Arc<dyn Engine>) -> impl Future<Output
     });
     services.serve_with(&queries, RunQuery::SERVICE, Queries::on_request);
     services.answer_with(&queries, Queries::report);
-    async move { race(queries.keep_pruning(), queries.keep_building()).await }
+    Box::pin(async move { race(queries.keep_pruning(), queries.keep_building()).await })
 }
 
 impl Queries {
