@@ -1,4 +1,4 @@
-# Builds the packages for a tag such as v0.4.0, and attaches them to a draft of its release.
+# Builds the packages for a tag such as v0.5.0, and attaches them to a draft of its release.
 name: release
 
 on:
@@ -18,12 +18,14 @@ jobs:
         with:
           persist-credentials: false
 
-      - name: Check that the tag is the version in Cargo.toml
-        run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - name: Check that the tag is the version in Cargo.toml, and a release
+        run: |
+          grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+          [[ $GITHUB_REF_NAME != *-dev ]]
 
       - name: Install Rust
         run: |
-          rustup toolchain install stable --profile minimal --component llvm-tools
+          rustup toolchain install stable --profile minimal
           rustup default stable
 
       - run: make package

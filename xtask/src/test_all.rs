@@ -1,6 +1,6 @@
 //! `cargo xtask test-all`: runs every suite that CI leaves out, one after the other.
 //!
-//! That takes hours, so each result is written down at once. The next run repeats only the suites and tests that have not
+//! That takes long, so each result is written down at once. The next run repeats only the suites and tests that have not
 //! passed, until all have. The table says at which commit each suite was last run.
 
 use std::collections::BTreeMap;
@@ -16,33 +16,30 @@ use anyhow::{Context, bail, ensure};
 
 use crate::test::passed;
 
-/// A target of the Makefile.
+/// A suite of `scripts/suite`.
 struct Suite {
-    target: &'static str,
-    /// The variables that shorten a suite which could run for any time, or which needs `make dist`. `--full` leaves them out.
-    shortened: &'static [&'static str],
+    name: &'static str,
+    /// Whether `FULL=1` gives it more seeds or rounds.
+    has_full_form: bool,
 }
-
-const SHORT_SOAK: &str =
-    "ARGS=--cold-starts 10 --load-minutes 1 --kills 5 --handovers 3 --restarts 2 --cuts 1 --starve-minutes 1";
 
 /// Those that share the build of `make test` come first.
 const SUITES: &[Suite] = &[
-    Suite { target: "test-sql", shortened: &[] },
-    Suite { target: "test-long", shortened: &[] },
-    Suite { target: "test-vms", shortened: &[] },
-    Suite { target: "interop", shortened: &[] },
-    Suite { target: "test-apache-kafka", shortened: &[] },
-    Suite { target: "plants", shortened: &[] },
-    Suite { target: "test-hosts", shortened: &[] },
-    Suite { target: "fuzz", shortened: &["FUZZ_SECONDS=10"] },
-    Suite { target: "soak-sim", shortened: &["SOAK_SEEDS=200"] },
-    Suite { target: "test-packages", shortened: &["QUICK=1"] },
-    Suite { target: "test-scale", shortened: &[] },
-    Suite { target: "soak-consensus", shortened: &["QUICK=1", SHORT_SOAK] },
+    Suite { name: "sql", has_full_form: false },
+    Suite { name: "long", has_full_form: false },
+    Suite { name: "vms", has_full_form: false },
+    Suite { name: "interop", has_full_form: false },
+    Suite { name: "apache-kafka", has_full_form: false },
+    Suite { name: "plants", has_full_form: false },
+    Suite { name: "sim", has_full_form: true },
+    Suite { name: "fuzz", has_full_form: true },
+    Suite { name: "soak", has_full_form: true },
+    Suite { name: "scale", has_full_form: true },
+    Suite { name: "packages", has_full_form: false },
+    Suite { name: "hosts", has_full_form: false },
 ];
 
-/// So much of a failed suite's log is shown.
+/// How many lines of a failed suite's log are shown.
 const LINES_SHOWN: usize = 30;
 /// How often the time of the running suite is saved. An interruption loses at most this much of it.
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -54,7 +51,7 @@ pub struct Options {
     /// Forget the results of the last run
     #[arg(long)]
     fresh: bool,
-    /// Give the fuzzers and the soak tests their full time, and test the binary of `make dist`, which adds hours
+    /// Give the suites all their seeds and rounds, which adds hours
     #[arg(long)]
     full: bool,
 }
@@ -76,7 +73,7 @@ struct Results(BTreeMap<String, Outcome>);
 /// # Errors
 /// If a suite is unknown, the results cannot be kept, or the run is interrupted.
 pub fn run(root: &Path, options: &Options) -> anyhow::Result<ExitCode> {
-    let names: Vec<_> = SUITES.iter().map(|suite| suite.target).collect();
+    let names: Vec<_> = SUITES.iter().map(|suite| suite.name).collect();
     if let Some(unknown) = options.only.iter().find(|name| !names.contains(&name.as_str())) {
         bail!("there is no suite {unknown}: choose from {}", names.join(", "));
     }
@@ -87,8 +84,8 @@ pub fn run(root: &Path, options: &Options) -> anyhow::Result<ExitCode> {
     let due = results.begin_run(options);
     results.save(&file)?;
     for (number, suite) in due.iter().enumerate() {
-        let log = folder.join(format!("{}.log", suite.target));
-        println!("[{}/{}] make {}, with its output in {}", number + 1, due.len(), suite.target, log.display());
+        let log = folder.join(format!("{}.log", suite.name));
+        println!("[{}/{}] make test WHAT={}, with its output in {}", number + 1, due.len(), suite.name, log.display());
         if !results.is_unfinished(suite) {
             suite.forget_tests(&folder)?;
         }
@@ -99,12 +96,12 @@ pub fn run(root: &Path, options: &Options) -> anyhow::Result<ExitCode> {
             Results::note(&file, suite, Outcome { has_passed, seconds, ..earlier.clone() })
         };
         note(false)?;
-        let make = suite.command(root, &folder, &log, options.full)?;
-        let status = run_with_ticks(make, SAVE_INTERVAL, || note(false).map(drop))?;
+        let script = suite.command(root, &folder, &log, options.full)?;
+        let status = run_with_ticks(script, SAVE_INTERVAL, || note(false).map(drop))?;
         results = note(status.success())?;
-        ensure!(status.signal().is_none(), "make {} was interrupted; `make test-all` continues there", suite.target);
+        ensure!(status.signal().is_none(), "the suite {} was interrupted; `make test-all` continues there", suite.name);
         if !status.success() {
-            println!("{}\nmake {} has failed; the other suites still run", end_of(&log), suite.target);
+            println!("{}\nthe suite {} has failed; the others still run", end_of(&log), suite.name);
         }
     }
     print!("\n{}", results.table());
@@ -114,7 +111,7 @@ pub fn run(root: &Path, options: &Options) -> anyhow::Result<ExitCode> {
 
 impl Suite {
     fn passed_tests(&self, folder: &Path) -> PathBuf {
-        folder.join(format!("{}.passed", self.target))
+        folder.join(format!("{}.passed", self.name))
     }
 
     fn forget_tests(&self, folder: &Path) -> anyhow::Result<()> {
@@ -127,16 +124,14 @@ impl Suite {
 
     fn command(&self, root: &Path, folder: &Path, log: &Path, is_full: bool) -> anyhow::Result<Command> {
         let output = File::create(log).with_context(|| format!("cannot create {}", log.display()))?;
-        let variables = if is_full { &[] } else { self.shortened };
-        let mut make = Command::new("make");
-        make.arg(self.target).args(variables).current_dir(root).env(passed::VARIABLE, self.passed_tests(folder));
-        // Each suite reports its own steps. Cargo's variables for this program would make build scripts run again.
-        let is_inherited = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
-        for (name, _) in std::env::vars_os().filter(|(name, _)| is_inherited(&name.to_string_lossy())) {
-            make.env_remove(name);
+        let mut script = Command::new(root.join("scripts/suite"));
+        script.arg(self.name).env("FULL", if is_full { "1" } else { "" });
+        script.env(passed::VARIABLE, self.passed_tests(folder));
+        for name in crate::test::set_by_cargo_run(std::env::vars_os().map(|(name, _)| name)) {
+            script.env_remove(name);
         }
-        make.env_remove("MAKELEVEL").stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
-        Ok(make)
+        script.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
+        Ok(script)
     }
 }
 
@@ -204,25 +199,25 @@ impl Results {
     /// Changes one row of the file and returns all, because a run of other suites may have noted its results meanwhile.
     fn note(file: &Path, suite: &Suite, outcome: Outcome) -> anyhow::Result<Results> {
         let mut results = Results::read(file);
-        results.0.insert(suite.target.to_owned(), outcome);
+        results.0.insert(suite.name.to_owned(), outcome);
         results.save(file)?;
         Ok(results)
     }
 
     fn has_passed(&self, suite: &Suite, is_full: bool) -> bool {
-        self.0.get(suite.target).is_some_and(|outcome| outcome.has_passed && !(is_full && outcome.is_shortened))
+        self.0.get(suite.name).is_some_and(|outcome| outcome.has_passed && !(is_full && outcome.is_shortened))
     }
 
     fn is_unfinished(&self, suite: &Suite) -> bool {
-        self.0.get(suite.target).is_some_and(|outcome| !outcome.has_passed)
+        self.0.get(suite.name).is_some_and(|outcome| !outcome.has_passed)
     }
 
     /// From now on the suite counts as not passed, also if it is interrupted. The time of its earlier parts is kept.
     fn begin_suite(&mut self, suite: &Suite, is_full: bool, commit: String) -> Outcome {
-        let seconds = self.0.get(suite.target).filter(|earlier| !earlier.has_passed).map_or(0, |it| it.seconds);
-        let is_shortened = !is_full && !suite.shortened.is_empty();
+        let seconds = self.0.get(suite.name).filter(|earlier| !earlier.has_passed).map_or(0, |it| it.seconds);
+        let is_shortened = !is_full && suite.has_full_form;
         let outcome = Outcome { has_passed: false, is_shortened, seconds, commit };
-        self.0.insert(suite.target.to_owned(), outcome.clone());
+        self.0.insert(suite.name.to_owned(), outcome.clone());
         outcome
     }
 
@@ -234,7 +229,7 @@ impl Results {
         }
         let is_due = |suite: &&Suite| match options.only.as_slice() {
             [] => !self.has_passed(suite, options.full),
-            only => only.iter().any(|name| name == suite.target),
+            only => only.iter().any(|name| name == suite.name),
         };
         SUITES.iter().filter(is_due).collect()
     }
@@ -246,12 +241,12 @@ impl Results {
         let minutes = |seconds: u64| format!("{:.1} min", seconds as f64 / 60.0);
         let mut table = row("suite", "result", "time", "commit");
         for suite in SUITES {
-            table += &match self.0.get(suite.target) {
-                None => row(suite.target, "not run", "", ""),
+            table += &match self.0.get(suite.name) {
+                None => row(suite.name, "not run", "", ""),
                 Some(outcome) => {
                     let verdict = if outcome.has_passed { "passed" } else { "FAILED" };
                     let form = if outcome.is_shortened { ", shortened" } else { "" };
-                    row(suite.target, &format!("{verdict}{form}"), &minutes(outcome.seconds), &outcome.commit)
+                    row(suite.name, &format!("{verdict}{form}"), &minutes(outcome.seconds), &outcome.commit)
                 }
             };
         }
@@ -269,9 +264,9 @@ mod tests {
 
     fn results(outcomes: &[bool]) -> Results {
         let row = |(suite, has_passed): (&Suite, &bool)| {
-            let is_shortened = !suite.shortened.is_empty();
+            let is_shortened = suite.has_full_form;
             (
-                suite.target.to_owned(),
+                suite.name.to_owned(),
                 Outcome { has_passed: *has_passed, is_shortened, seconds: 90, commit: "abc".into() },
             )
         };
@@ -279,7 +274,7 @@ mod tests {
     }
 
     fn due(mut results: Results, options: &Options) -> Vec<&'static str> {
-        results.begin_run(options).iter().map(|suite| suite.target).collect()
+        results.begin_run(options).iter().map(|suite| suite.name).collect()
     }
 
     #[test]
@@ -301,7 +296,7 @@ mod tests {
         assert_eq!(due(results(&[true]), &Options { only: vec![all[0].into()], ..PLAIN }), all[..1]);
         let complete = || results(&[true; SUITES.len()]);
         assert_eq!(due(complete(), &PLAIN), all);
-        let shortened = ["fuzz", "soak-sim", "test-packages", "soak-consensus"];
+        let shortened = ["sim", "fuzz", "soak", "scale"];
         assert_eq!(due(complete(), &Options { full: true, ..PLAIN }), shortened);
     }
 
@@ -321,22 +316,16 @@ mod tests {
         let read = Results::parse(&(std::fs::read_to_string(&file).unwrap() + "plants\ttr"));
         assert_eq!(read, results(&[true, false]));
         let table = read.table().split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(table.contains("test-sql passed 1.5 min abc test-long FAILED 1.5 min abc test-vms not run"), "{table}");
+        assert!(table.contains("sql passed 1.5 min abc long FAILED 1.5 min abc vms not run"), "{table}");
         assert!(table.ends_with("all 1 of 12 passed 3.0 min"), "{table}");
     }
 
     #[test]
-    fn no_suite_of_the_makefile_is_left_out() {
-        // `make test WHAT=long` includes the first, and the second only builds.
-        let others = ["test-console", "test-programs", "test-all"];
-        let makefile = std::fs::read_to_string(crate::root().join("Makefile")).unwrap();
-        let targets: Vec<_> = makefile.lines().filter_map(|line| line.strip_prefix(".PHONY: ")).collect();
-        let is_suite = |name: &&&str| name.starts_with("test-") || name.starts_with("soak-");
-        for target in targets.iter().filter(is_suite).filter(|name| !others.contains(name)) {
-            assert!(SUITES.iter().any(|suite| suite.target == *target), "add {target} to SUITES");
-        }
-        for suite in SUITES {
-            assert!(targets.contains(&suite.target), "the Makefile has no target {}", suite.target);
-        }
+    fn no_suite_of_the_script_is_left_out() {
+        let script = std::fs::read_to_string(crate::root().join("scripts/suite")).unwrap();
+        let defined = script.lines().filter_map(|line| line.strip_prefix("suite_")?.strip_suffix("() {"));
+        // The suite `long` includes that of the console.
+        let defined: Vec<_> = defined.filter(|name| *name != "console").collect();
+        assert_eq!(defined, SUITES.iter().map(|suite| suite.name).collect::<Vec<_>>());
     }
 }

@@ -20,7 +20,7 @@ pub(crate) fn use_built_in_name_services() {
 // SAFETY: these are the signatures in `mimalloc.h`. The functions take any values.
 unsafe extern "C" {
     safe fn mi_collect(force: bool);
-    #[cfg(all(test, target_arch = "x86_64", target_env = "gnu"))]
+    #[cfg(test)]
     safe fn mi_good_size(bytes: usize) -> usize;
 }
 
@@ -31,7 +31,6 @@ pub(crate) fn purge_free_pages() {
 
 /// With the default pages, this buffer would be rounded up to a size class of 40 KiB.
 #[test]
-#[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
-fn the_allocator_is_built_with_the_settings_in_cargos_config() {
+fn the_allocator_of_the_build_script_is_linked() {
     assert_eq!(mi_good_size(33 << 10), 36 << 10);
 }

@@ -223,12 +223,9 @@ pub fn replay_command(cfg: &SimConfig) -> String {
     command
 }
 
-/// The commit of the sources: as told at build time, or as git says now.
+/// The commit at which the sources are now.
 #[must_use]
 pub fn commit() -> String {
-    if let Some(known) = option_env!("MUSTER_COMMIT") {
-        return known.into();
-    }
     let git = std::process::Command::new("git")
         .args(["-C", env!("CARGO_MANIFEST_DIR"), "describe", "--always", "--dirty", "--abbrev=12"])
         .output();

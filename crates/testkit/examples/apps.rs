@@ -1,6 +1,6 @@
 //! `make bench WHAT=apps`: what the clients of an app notice, and what it costs. The replicas run nginx. Takes about ten minutes.
 //!
-//! `cargo run -p testkit --example apps -- [idle] [throughput] [updates] [kill]`
+//! `ARGS="idle throughput updates kill"` selects parts.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

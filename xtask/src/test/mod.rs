@@ -25,6 +25,7 @@ use job::Job;
 use load::Load;
 use passed::Passed;
 use programs::Program;
+pub use programs::set_by_cargo_run;
 use report::Report;
 use schedule::{Lane, Schedule};
 

@@ -54,7 +54,8 @@ struct Profile {
 pub fn build(root: &Path, packages: &[String]) -> anyhow::Result<Vec<Program>> {
     let is_python = |package: &String| pytest::SETS.iter().any(|set| set.name == package);
     if packages.iter().any(|package| package == "testkit" || is_python(package)) {
-        ensure!(cargo(root).args(["build", "--package", "muster"]).status()?.success(), "muster does not build");
+        let built = cargo(root).args(["build", "--profile", "test", "--package", "muster"]).status()?;
+        ensure!(built.success(), "muster does not build");
     }
     let crates: Vec<_> = packages.iter().filter(|package| !is_python(package)).collect();
     let mut command = cargo(root);
@@ -87,7 +88,7 @@ fn cargo(root: &Path) -> Command {
 /// The variables with which `cargo run` describes the package that it runs.
 ///
 /// Cargo compiles a library again if a variable that its build script reads has changed, and ring's script reads these.
-fn set_by_cargo_run(names: impl Iterator<Item = OsString>) -> impl Iterator<Item = OsString> {
+pub fn set_by_cargo_run(names: impl Iterator<Item = OsString>) -> impl Iterator<Item = OsString> {
     let is_one =
         |name: &str| name.starts_with("CARGO_PKG_") || matches!(name, "CARGO_MANIFEST_DIR" | "CARGO_MANIFEST_PATH");
     names.filter(move |name| name.to_str().is_some_and(is_one))

@@ -1,6 +1,6 @@
 //! `make bench WHAT=moves`: how long a live move takes and pauses its guest, beside bare QEMU. Takes about three minutes.
 //!
-//! `cargo run -p testkit --example moves -- [ROUNDS]`
+//! `ARGS` is the number of rounds.
 
 mod bare;
 

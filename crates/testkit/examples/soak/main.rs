@@ -1,4 +1,4 @@
-//! `make test WHAT=soak`: whether consensus and formation can be shaken, on real processes, in about 65 minutes. Each
+//! `make test WHAT=soak`: whether consensus and formation can be shaken, on real processes. Each
 //! scenario measures against limits; a table at the end says how far each was kept, and the program fails if one was not.
 //!
 //! ```text

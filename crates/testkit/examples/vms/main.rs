@@ -1,6 +1,6 @@
 //! `make bench`: what VMs cost beside QEMU by hand, and how soon they fail over. Takes about three minutes.
 //!
-//! `cargo run -p testkit --example vms -- [BOOTS] [FAILOVERS]`
+//! `cargo run --release -p testkit --example vms -- [BOOTS] [FAILOVERS]`
 
 mod by_hand;
 

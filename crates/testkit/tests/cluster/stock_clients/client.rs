@@ -23,12 +23,12 @@ pub enum Library {
     KafkaJs,
 }
 
-/// Where `make stock-clients` has installed those of a language.
+/// Where `scripts/stock-clients` has installed those of a language.
 pub fn installed(language: &str) -> anyhow::Result<PathBuf> {
     // TARGET/PROFILE/deps/cluster-HASH
     let test = std::env::current_exe()?;
     let folder = test.ancestors().nth(3).context("no target directory")?.join("stock-clients").join(language);
-    ensure!(folder.join("installed").exists(), "{} is missing: run `make stock-clients`", folder.display());
+    ensure!(folder.join("installed").exists(), "{} is missing: `make test` installs it", folder.display());
     Ok(folder)
 }
 
