@@ -51,8 +51,8 @@ impl Client {
 
     pub fn flow(&self, flags: &str) -> anyhow::Result<Answer> {
         let output = Command::new(&self.flow).args(flags.split(' ')).stderr(Stdio::inherit()).output();
-        let output =
-            output.with_context(|| format!("cannot start {}, which `make bench WHAT=kafka` builds", self.flow.display()))?;
+        let output = output
+            .with_context(|| format!("cannot start {}, which `make bench WHAT=kafka` builds", self.flow.display()))?;
         Answer::parse(&String::from_utf8_lossy(&output.stdout)).with_context(|| format!("`flow {flags}` failed"))
     }
 

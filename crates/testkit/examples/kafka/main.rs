@@ -36,8 +36,9 @@ const REBALANCE_DELAY: &str = "group.initial.rebalance.delay.ms";
 
 fn main() -> anyhow::Result<()> {
     let mut arguments = std::env::args().skip(1);
-    let first =
-        arguments.next().context("kafka JARS [WORD...]: the folder with the jars that `make bench WHAT=kafka` fetches")?;
+    let first = arguments
+        .next()
+        .context("kafka JARS [WORD...]: the folder with the jars that `make bench WHAT=kafka` fetches")?;
     if first == yardstick::WORD {
         return yardstick::serve(arguments);
     }

@@ -60,9 +60,14 @@ const HOME: &str = "/home/me";
 const INTERRUPTED: i32 = 130;
 
 #[test]
-#[ignore = "needs make sql"]
 fn readme() -> anyhow::Result<()> {
     try_page("readme", "README.md")
+}
+
+#[test]
+#[ignore = "needs make sql"]
+fn tour() -> anyhow::Result<()> {
+    try_page("tour", "docs/guides/tour.md")
 }
 
 #[test]
