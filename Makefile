@@ -27,7 +27,7 @@ run: setup
 
 ## make test       set up, build, and run the tests; WHAT=vms runs a longer suite, and WHAT=list lists them
 test: $(if $(WHAT),,test-programs)
-	@$(if $(WHAT),scripts/suite $(WHAT) $(ARGS),$(CARGO) xtask test --steps $(STEPS))
+	@$(if $(WHAT),scripts/suite '$(WHAT)' $(ARGS),$(CARGO) xtask test --steps $(STEPS) $(ARGS))
 
 # The tools are mostly downloads, so they are installed while the compiler works.
 INSTALL_TOOLS := $(STEP) "system packages of the tests" scripts/setup --tests --console && \
@@ -39,15 +39,15 @@ test-programs: setup
 
 ## make test-all   run all longer suites, or continue an interrupted run; FULL=1 adds seeds and rounds
 test-all: setup
-	@$(CARGO) xtask test-all $(if $(FRESH),--fresh) $(if $(FULL),--full) $(WHAT)
+	@$(CARGO) xtask test-all $(if $(filter 1,$(FRESH)),--fresh) $(if $(filter 1,$(FULL)),--full) $(WHAT)
 
 ## make bench      measure the release build; WHAT=kafka chooses a benchmark, and WHAT=list lists them
 bench:
-	@scripts/bench $(or $(WHAT),nodes) $(ARGS)
+	@scripts/bench '$(or $(WHAT),nodes)' $(ARGS)
 
 ## make build      build the release, target/release/muster: optimized, static, with the query engine
 # Only the last step needs the flag, so the other programs of the profile share all libraries with this one.
-build: setup
+build:
 	engine=$$($(QUERY) build) && MUSTER_QUERY_ENGINE=$$engine \
 		$(CARGO) rustc --locked --release -p muster --bin muster -- -C target-feature=+crt-static
 	@touch $(RELEASE)
@@ -57,7 +57,7 @@ build: setup
 $(RELEASE): Cargo.toml Cargo.lock $(wildcard query/Cargo.*) $(wildcard console/dist/index.html) $(shell find crates $(wildcard query) -path '*/src/*' -type f ! -path 'crates/sim/*' ! -path 'crates/testkit/*')
 	@command -v $(CARGO) >/dev/null || { \
 		echo "muster is not built yet, or the sources are newer: run \`make build\` as a user who has Rust, then this again" >&2; exit 1; }
-	@$(MAKE) --no-print-directory build
+	@$(MAKE) --no-print-directory setup build
 
 # A binary from a plain `cargo build --release` lacks the query engine, as the list of its sources shows.
 .PHONY: $(if $(shell grep -sL /muster-query $(RELEASE).d),$(RELEASE))
@@ -78,7 +78,7 @@ uninstall:
 	rm -f $(BIN)/muster
 
 ## make package    pack the release, or BINARY=FILE, as a .deb, a tarball and an OCI archive in target/packages
-package: $(if $(BINARY),setup,build)
+package: setup $(if $(BINARY),,build)
 	scripts/package $(or $(BINARY),$(RELEASE)) $(TARGET_DIR)/packages
 
 ## make sql        add an unoptimized query engine to the builds of `make run` and `make test`
@@ -96,7 +96,7 @@ setup:
 	@$(STEP) "system packages" scripts/setup
 
 ## make ci         what must pass before a change lands: formatting, lints, `make sql` and `make test`
-# Nothing is built twice here, so incremental caches would only cost time.
+# No edit follows this build, so incremental caches would only cost time.
 ci: export CARGO_INCREMENTAL = 0
 ci: setup
 	@$(STEP) "system packages of the checks" scripts/setup --sql --console

@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, UnixStream};
 use tokio::sync::OwnedSemaphorePermit;
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: allocator::MiMalloc = allocator::MiMalloc;
 
 struct OneServer(String);
 

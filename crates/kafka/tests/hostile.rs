@@ -12,7 +12,7 @@ use crate::common;
 use crate::common::{Client, Node, batch, encode_request, until};
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: allocator::MiMalloc = allocator::MiMalloc;
 
 async fn alive(address: SocketAddr) {
     let mut client = Client::connect(address).await;

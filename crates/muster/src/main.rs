@@ -48,7 +48,7 @@ use crate::requests::REGISTRY;
 /// Reserves memory lazily: the Kafka decoder believes element counts before it has seen the elements
 /// (docs/contribute/design/kafka.md).
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: allocator::MiMalloc = allocator::MiMalloc;
 
 fn main() -> ExitCode {
     #[cfg(target_env = "gnu")]

@@ -16,7 +16,7 @@ pub(crate) fn start() -> std::io::Result<()> {
         loop {
             std::thread::sleep(INTERVAL);
             if node::anonymous_bytes().is_some_and(|bytes| bytes > LARGE_BYTES) {
-                crate::sys::purge_free_pages();
+                allocator::purge_free_pages();
             }
         }
     };
@@ -26,11 +26,16 @@ pub(crate) fn start() -> std::io::Result<()> {
 #[cfg(test)]
 mod tests {
     #[test]
+    fn this_program_has_the_allocator_with_small_pages() {
+        assert!(allocator::has_small_pages());
+    }
+
+    #[test]
     fn a_purge_returns_freed_buffers_to_the_kernel() {
         let buffers = std::hint::black_box(vec![vec![1_u8; 128 << 10]; 2_048]);
         let before = node::anonymous_bytes().unwrap();
         drop(buffers);
-        crate::sys::purge_free_pages();
+        allocator::purge_free_pages();
         let after = node::anonymous_bytes().unwrap();
         assert!(after + (128 << 20) < before, "{before} bytes before, {after} after");
     }

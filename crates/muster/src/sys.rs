@@ -1,4 +1,4 @@
-//! The settings of glibc and of the allocator. Nothing else in this crate is unsafe.
+//! The settings of glibc. Nothing else in this crate is unsafe.
 #![allow(unsafe_code)]
 
 #[cfg(target_env = "gnu")]
@@ -15,22 +15,4 @@ pub(crate) fn use_built_in_name_services() {
         // SAFETY: both are static C strings, and `main` calls this before there is another thread.
         unsafe { __nss_configure_lookup(database.as_ptr(), services.as_ptr()) };
     }
-}
-
-// SAFETY: these are the signatures in `mimalloc.h`. The functions take any values.
-unsafe extern "C" {
-    safe fn mi_collect(force: bool);
-    #[cfg(test)]
-    safe fn mi_good_size(bytes: usize) -> usize;
-}
-
-/// Returns the free pages of all threads to the kernel now. The calling thread must have allocated something before.
-pub(crate) fn purge_free_pages() {
-    mi_collect(true);
-}
-
-/// With the default pages, this buffer would be rounded up to a size class of 40 KiB.
-#[test]
-fn the_allocator_of_the_build_script_is_linked() {
-    assert_eq!(mi_good_size(33 << 10), 36 << 10);
 }

@@ -101,4 +101,4 @@ pub use stats::Stats;
 /// A run is made of small allocations.
 /// The allocator is set in the library, so that the tests use it too.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: allocator::MiMalloc = allocator::MiMalloc;

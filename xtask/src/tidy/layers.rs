@@ -11,6 +11,7 @@ use super::Finding;
 
 /// Every crate and its layer, lowest first.
 pub const LAYERS: &[(&str, u8)] = &[
+    ("allocator", 0),
     ("base", 0),
     ("wire", 1),
     ("journal", 1),
@@ -88,6 +89,7 @@ const OF_ANY_SYSTEM: &[&str] = &["linear"];
 
 /// Libraries that only the named crates may declare, so that replacing one changes one crate.
 const SOLE_USERS: &[(&str, &[&str])] = &[
+    ("mimalloc", &["allocator"]),
     ("raft", &["multiraft"]),
     ("iroh", &["transport"]),
     // The benchmark has a minimal broker as its yardstick.
