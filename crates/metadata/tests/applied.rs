@@ -15,6 +15,8 @@ const VERSION_2: &str = include_str!("../fixtures/v2/applied.txt");
 const VERSION_3: &str = include_str!("../fixtures/v3/applied.txt");
 /// Written by the code of release 0.3.0.
 const VERSION_4: &str = include_str!("../fixtures/v4/applied.txt");
+/// Written by the code of release 0.4.0.
+const VERSION_5: &str = include_str!("../fixtures/v5/applied.txt");
 
 /// Each command with its result and its events.
 #[derive(Default)]
@@ -67,6 +69,18 @@ fn commands_of_version_4_do_what_they_did_in_its_release() {
         writeln!(transcript.text, "    state: {:016x}", digest(&state.encode())).expect("memory");
     });
     transcript.assert_is(&state, VERSION_4);
+}
+
+#[test]
+fn commands_of_version_5_do_what_they_did_in_its_release() {
+    let mut transcript = Transcript::default();
+    let state = story::version_5::tell(|command, result, state| {
+        transcript.note(command, result, state);
+        let encoded = state.encode();
+        assert!(Metadata::decode(&encoded).is_ok_and(|read| read == *state), "entry {} is not restored", state.applied);
+        writeln!(transcript.text, "    state: {:016x}", digest(&encoded)).expect("memory");
+    });
+    transcript.assert_is(&state, VERSION_5);
 }
 
 fn digest(bytes: &[u8]) -> u64 {

@@ -4,6 +4,7 @@
 
 pub mod beam;
 pub mod version_4;
+pub mod version_5;
 
 use std::collections::BTreeSet;
 

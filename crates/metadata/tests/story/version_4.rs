@@ -12,9 +12,9 @@ use super::{BEGIN, beam, of_a_service};
 
 const NODE: NodeId = NodeId(1);
 
-struct Story<'a> {
-    state: Metadata,
-    heard: &'a mut dyn FnMut(&Command, &CommandResult, &Metadata),
+pub(super) struct Story<'a> {
+    pub state: Metadata,
+    pub heard: &'a mut dyn FnMut(&Command, &CommandResult, &Metadata),
 }
 
 /// Applies the story of version 4; `heard` gets each command with its result, and the state after it.
@@ -57,7 +57,7 @@ pub fn with_version_5(state: &Metadata) -> Metadata {
 }
 
 /// The first move is aborted, and the second succeeds.
-fn move_a_vm(story: &mut Story<'_>, source: NodeId, target: NodeId) {
+pub(super) fn move_a_vm(story: &mut Story<'_>, source: NodeId, target: NodeId) {
     use compute::migration::MigrationReport::{Arrived, Failed, Received};
     let capabilities = &mut story.state.nodes[&target].member.capabilities;
     capabilities.memory_mib = 4_096;
@@ -116,17 +116,22 @@ pub fn acme_changes() -> [AcmeChange; 4] {
 }
 
 impl Story<'_> {
-    fn apply(&mut self, command: Command) {
+    pub(super) fn apply(&mut self, command: Command) {
         let wall = Wall(BEGIN + 1_000 * self.state.applied as i64);
         let result = self.state.apply(self.state.applied + 1, &CommandEnvelope::new(None, wall, command.clone()));
         (self.heard)(&command, &result, &self.state);
     }
 
-    fn report(&mut self, StartId { vm, epoch, incarnation }: StartId, event: VmReportEvent) {
-        self.apply(Command::ReportVm { node: NODE, report: VmReport { vm, epoch, incarnation, event } });
+    fn report(&mut self, guest: StartId, event: VmReportEvent) {
+        self.report_from(NODE, guest, event);
     }
 
-    fn newest_guest(&self) -> StartId {
+    pub(super) fn report_from(&mut self, node: NodeId, guest: StartId, event: VmReportEvent) {
+        let StartId { vm, epoch, incarnation } = guest;
+        self.apply(Command::ReportVm { node, report: VmReport { vm, epoch, incarnation, event } });
+    }
+
+    pub(super) fn newest_guest(&self) -> StartId {
         self.state.vms.get_max().expect("a VM").1.start_id()
     }
 
@@ -169,7 +174,7 @@ impl Story<'_> {
         }
     }
 
-    fn change_job(&mut self, change: JobChange) {
+    pub(super) fn change_job(&mut self, change: JobChange) {
         self.apply(Command::ChangeJob { name: "tidy".into(), change });
     }
 
