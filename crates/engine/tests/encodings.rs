@@ -231,6 +231,75 @@ fn volumes() {
 }
 
 #[test]
+fn calls_of_volumes() {
+    use volume::{Attachment, Body, Content, Message, Pull, PullReason, Query, Run, Status, Trouble};
+
+    const V5: ClusterVersion = ClusterVersion::V5;
+    let mut fixtures = Fixtures::of(env!("CARGO_MANIFEST_DIR"), "volume-calls");
+    let by = Attachment { revision: 9, process: 2, connection: 1 };
+    let queries = [
+        Query::Read { by, blocks: 3..4 },
+        Query::Changes { since: 1, from: 2 },
+        Query::Scan { since: 1, extent: 2 },
+        Query::Hold(Millis(1)),
+    ];
+    fixtures.each(|_| V5, &queries);
+    let query = volume::Request::Query { seen: 5, query: Query::Hold(Millis(1)) };
+    fixtures.each(|_| V5, &[volume::Request::Commit("entry".into()), query]);
+    let runs = vec![Run { blocks: 3..4, content: Content::Damaged { index: Some(5) } }];
+    fixtures.each(|_| V5, &[Body::Size(1), Body::Data("data".into()), Body::Extents(vec![2]), Body::Runs(runs)]);
+    fixtures.each(|_| V5, &[PullReason::CatchUp, PullReason::Repair, PullReason::Compare]);
+    fixtures.value(V5, "Pull", &Message::Pull(Pull { extent: 1, since: 2, through: 3, reason: PullReason::CatchUp }));
+    fixtures.each(|_| V5, &[Trouble::Full, Trouble::Stuck, Trouble::Failed("why".into())]);
+    let status = Status {
+        trouble: Some(Trouble::Full),
+        catch_up_percent: Some(1),
+        lost_blocks: 2,
+        repaired_blocks: 3,
+        fetched_bytes: 4,
+        written_bytes: 5,
+    };
+    fixtures.value(V5, "Status", &status);
+
+    // In the log, the blocks of a write follow its command.
+    let write = volume::Command::Write { by, sequence: 1, blocks: 3..4 };
+    fixtures.bytes(V5, "entry", &write.to_entry(&[0; 4_096]), |bytes| {
+        match volume::Command::from_entry(&Bytes::copy_from_slice(bytes)) {
+            Some((command, blocks)) if command == write && blocks[..] == [0; 4_096] => Ok(()),
+            other => Err(format!("is read as {other:?}")),
+        }
+    });
+    fixtures.finish();
+}
+
+#[test]
+fn partitions_of_version_5() {
+    use stream::PartitionCommand;
+    use stream::mirror::MirrorState;
+    use stream::tier::{Tier, TierCommand, TierStatus};
+
+    const V5: ClusterVersion = ClusterVersion::V5;
+    let mut fixtures = Fixtures::of(env!("CARGO_MANIFEST_DIR"), "partitions");
+    fixtures.value(V5, "Mirror", &PartitionCommand::Mirror(MirrorState::Promoted));
+    fixtures.value(V5, "Tier", &PartitionCommand::Tier(TierCommand::End));
+    let status = TierStatus {
+        tier: Tier::default(),
+        term: 1,
+        last_stable_offset: 2,
+        pending_bytes: 3,
+        unlisted_bytes_min: 4,
+        now: Some(base::Wall(5)),
+    };
+    fixtures.value(V5, "tier-status", &status);
+    let view = engine::TierView { local_start_offset: 1, end_offset: 2, bytes: 3, pending_bytes: 4 };
+    fixtures.value(V5, "tier-view", &view);
+    let progress =
+        coordinator::share::Progress { topic: "topic".into(), next: 1, pending: Vec::new(), topic_partitions: Some(2) };
+    fixtures.value(V5, "share-progress", &progress);
+    fixtures.finish();
+}
+
+#[test]
 fn mirrors() {
     use stream::mirror::{MirrorRequest, MirrorState, SourceMark};
     let mut fixtures = Fixtures::of(env!("CARGO_MANIFEST_DIR"), "mirrors");

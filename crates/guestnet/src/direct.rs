@@ -224,6 +224,16 @@ async fn until_replica_ends(shared: &Shared, flow: Flow, replica: StartId, mut t
 }
 
 #[cfg(test)]
+impl Connection {
+    /// The value in the fixture of a move.
+    pub fn example(flow: Flow) -> Connection {
+        let replica = StartId { vm: base::VmId(5), epoch: base::VmEpoch(6), incarnation: base::VmIncarnation(7) };
+        let closing = Closing { has_finished: [true, false], is_reset: false, is_answered: true };
+        Connection { flow, replica, last_header: vec![8, 9], closing }
+    }
+}
+
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -18,6 +18,9 @@ mod dns;
 mod endpoint;
 mod ethernet;
 mod expiring;
+#[cfg(test)]
+#[path = "../../wire/tests/fixtures/mod.rs"]
+mod fixtures;
 pub mod fuzzing;
 mod guest_link;
 pub mod limits;

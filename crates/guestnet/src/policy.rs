@@ -261,3 +261,17 @@ fn names(rule: &EgressRule, name: &str) -> bool {
         EgressHosts::Suffix(suffix) => name.ends_with(suffix),
     }
 }
+
+#[cfg(test)]
+impl Memory {
+    /// The value in the fixture of a move.
+    pub fn example(answerable: Flow, opened: Flow) -> Memory {
+        let address = Ipv4Addr::new(192, 0, 2, 2);
+        Memory {
+            guard: Some(Guard { addresses: [address].into(), ports: [7_400].into() }),
+            resolved: vec![("db.test".into(), address, 1_000)],
+            answerable: vec![answerable],
+            opened: vec![opened],
+        }
+    }
+}

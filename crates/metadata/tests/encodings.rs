@@ -115,6 +115,15 @@ fn volumes() {
         ..record
     };
     fixtures.value(ClusterVersion::V5, "replicated", &replicated);
+    let steps =
+        [compute::VolumeStep::Assign(NodeId(2)), compute::VolumeStep::Draft(NodeId(2)), compute::VolumeStep::Adopt(10)];
+    fixtures.each(|_| ClusterVersion::V5, &steps);
+    let owner = Some(compute::VolumeOwner { project: "shop".into(), is_cache: true });
+    let create = VolumeChange::Create { node: NodeId(2), size_mib: 64, owner: owner.clone(), replicas: Some(3) };
+    fixtures.value(ClusterVersion::V5, "create-with-owner", &create);
+    let staged =
+        metadata::RestorePart::Volume { name: "name".into(), node: NodeId(2), size_mib: 64, owner, replicas: Some(3) };
+    fixtures.value(ClusterVersion::V5, "restore-with-owner", &staged);
     fixtures.finish();
 }
 
@@ -736,5 +745,32 @@ fn links() {
             LinkStep::Promoted,
         ],
     );
+    fixtures.finish();
+}
+
+#[test]
+fn tiers() {
+    use metadata::tiers::{TierChange, TierStore, Tiers};
+    let mut fixtures = Fixtures::of(CRATE, "tiers");
+    let store = TierStore {
+        location: "s3://bucket/prefix".into(),
+        id: 1,
+        endpoint: Some("https://s3.test".into()),
+        region: Some("region".into()),
+        virtual_host: true,
+        keys_secret: Some("keys".into()),
+        passphrase_secret: Some("passphrase".into()),
+    };
+    let changes = [
+        TierChange::Configure(Box::new(store.clone())),
+        TierChange::Remove { force: true },
+        TierChange::Emptied("topic".into(), 2),
+        TierChange::Purged(vec![GroupId(3)]),
+        TierChange::Forget(vec![GroupId(3)]),
+    ];
+    fixtures.each(|_| ClusterVersion::V5, &changes);
+    let tiers =
+        Tiers { store: Some(store), disabled: [("topic".into(), 2)].into(), deleted: [(GroupId(3), true)].into() };
+    fixtures.value(ClusterVersion::V5, "state", &tiers);
     fixtures.finish();
 }

@@ -9,6 +9,9 @@ mod calls;
 mod console;
 mod decoder;
 mod errors;
+#[cfg(test)]
+#[path = "../../wire/tests/fixtures/mod.rs"]
+mod fixtures;
 mod hosts;
 mod images;
 mod issuers;

@@ -31,6 +31,9 @@ mod disks;
 mod durable;
 mod error;
 mod event;
+#[cfg(test)]
+#[path = "../../wire/tests/fixtures/mod.rs"]
+mod fixtures;
 mod guest;
 mod image;
 mod kvm;

@@ -322,6 +322,7 @@ mod tests {
     #[test]
     fn requests_are_encoded_as_released_nodes_expect() {
         assert_eq!(wire::encode(&Source::Snapshot { volume: 5, snapshot: 6 })[..], [1, 0x82, 0, 0x82, 5, 6]);
+        assert_eq!(wire::encode(&Source::Volume(5))[..], [1, 0x82, 2, 0x81, 5]);
         assert_eq!(
             wire::encode(&Destination::Volume { id: 5, bytes: 6, data_bytes: 7 })[..],
             [1, 0x82, 0, 0x83, 5, 6, 7]

@@ -163,3 +163,24 @@ impl Router {
 fn tcp_flow(remote: SocketAddrV4, guest_port: u16) -> Flow {
     Flow { transport: Transport::Tcp, remote, guest_port }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::Fixtures;
+
+    #[test]
+    fn the_state_is_encoded_as_released_hosts_expect() {
+        let flow = |transport| Flow { transport, remote: SocketAddrV4::new([192, 0, 2, 1].into(), 80), guest_port: 3 };
+        let state = Legacy {
+            relay: 1,
+            client_port: 2,
+            policy: policy::Memory::example(flow(Transport::Udp), flow(Transport::Ping)),
+            relayed: vec![RelayedFlow { flow: flow(Transport::Tcp), relay: 4, outbound: true }],
+            direct: vec![direct::Connection::example(flow(Transport::Tcp))],
+        };
+        let mut fixtures = Fixtures::of(env!("CARGO_MANIFEST_DIR"), "moves");
+        fixtures.encoding(base::ClusterVersion::V5, "network-state", &state);
+        fixtures.finish();
+    }
+}

@@ -6,6 +6,8 @@ mod backup;
 mod balance;
 mod disk;
 mod doctor;
+#[cfg(test)]
+mod encodings;
 mod erlang;
 mod guest;
 mod link;

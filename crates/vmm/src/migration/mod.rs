@@ -14,6 +14,8 @@
 //! - The target's shim gets no lease before the move is committed, and ends with its daemon until then.
 
 mod convergence;
+#[cfg(test)]
+mod encodings;
 mod files;
 pub(crate) mod machine;
 mod mirrors;

@@ -107,3 +107,15 @@ fn growth(
     }
     all
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn counters_are_encoded_as_released_nodes_expect() {
+        let replicas = [(GroupId(3), ReplicaCounters { bytes: 4, written_bytes: 5, read_bytes: 6 })].into();
+        let counters = NodeCounters { disk_used_bytes: 1, disk_free_bytes: 2, replicas };
+        assert_eq!(wire::encode(&counters)[..], [1, 0x83, 1, 2, 0xa1, 3, 0x83, 4, 5, 6]);
+    }
+}

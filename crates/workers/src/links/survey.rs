@@ -115,3 +115,14 @@ fn compare(
         Ok(here) => Ok(Ends { here: here.end, there, is_held: here.is_held }),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_is_encoded_as_released_nodes_expect() {
+        let progress = Progress { term: 1, failure: Some("a".into()), end: 2, source_epoch: 3, is_held: true };
+        assert_eq!(wire::encode(&progress)[..], [1, 0x85, 1, 0x61, b'a', 2, 3, 0xf5]);
+    }
+}

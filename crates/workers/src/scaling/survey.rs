@@ -127,3 +127,15 @@ impl Survey {
         Some((100 * used_ms).checked_div(allowed_ms)?.min(100))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_report_is_encoded_as_released_nodes_expect() {
+        let clients = [("a".into(), Clients { present: 2, arrived: 3 })].into();
+        let report = Report { incarnation: 1, clients, uptime_ms: 4, cpu_ms: [(5, 6)].into() };
+        assert_eq!(wire::encode(&report)[..], [1, 0x84, 1, 0xa1, 0x61, b'a', 0x82, 2, 3, 4, 0xa1, 5, 6]);
+    }
+}

@@ -191,3 +191,18 @@ impl Services {
         Failure::new(ErrorCode::Unreachable, format!("node {} does not answer", self.context.name_of(node))).into()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn questions_are_encoded_as_released_nodes_expect() {
+        let encoded = |question| wire::encode(&Relayed { node: NodeId(7), question, within: Millis(9) });
+        let host = Question::Host("a".into(), Bytes::from_static(&[8]));
+        assert_eq!(encoded(host)[..], [1, 0x83, 7, 0x82, 0, 0x82, 0x61, b'a', 0x41, 8, 9]);
+        assert_eq!(encoded(Question::Status)[..], [1, 0x83, 7, 0x82, 1, 0x80, 9]);
+        assert_eq!(encoded(Question::Tasks)[..], [1, 0x83, 7, 0x82, 2, 0x80, 9]);
+        assert_eq!(encoded(Question::ConsensusStats(8))[..], [1, 0x83, 7, 0x82, 3, 0x81, 8, 9]);
+    }
+}

@@ -1,0 +1,65 @@
+//! The calls that came with cluster version 5, under the names of their services.
+
+use base::{ClusterVersion, GroupId, NodeId, VmId, Wall};
+use metadata::links::LinkSpec;
+use metadata::moves::Move;
+use metadata::tiers::TierStore;
+use minicbor::{Decode, Encode};
+
+use super::{
+    AwaitEgress, BalanceReport, CountRelays, GetBalance, GetLinkLags, GetMoveProgress, GetTierReport, LinkLag,
+    MoveProgress, NodeShare, ProbeSource, ProbeTierStore, ProbedSource, TierReport,
+};
+use crate::HostCall;
+use crate::fixtures::Fixtures;
+
+const V5: ClusterVersion = ClusterVersion::V5;
+
+fn check<C>(fixtures: &mut Fixtures, call: &C, answer: &C::Answer)
+where
+    C: HostCall + Encode<()> + for<'b> Decode<'b, ()>,
+    C::Answer: Encode<()> + for<'b> Decode<'b, ()>,
+{
+    fixtures.encoding(V5, C::SERVICE, call);
+    fixtures.encoding(V5, &format!("{}:answer", C::SERVICE), answer);
+}
+
+#[test]
+fn calls_of_version_5() {
+    let mut fixtures = Fixtures::of(env!("CARGO_MANIFEST_DIR"), "calls");
+    let texts = |text: &str| vec![text.to_owned()];
+
+    let wanted = Move { from: vec![NodeId(1)], to: vec![NodeId(2)], bytes: 3 };
+    let share = NodeShare { replicas: 1, leaders: 2, bytes: 3, traffic: 4, disk_percent: Some(5) };
+    let balance = BalanceReport {
+        nodes: [(NodeId(1), share)].into(),
+        moving: vec![(GroupId(4), wanted.clone(), 5)],
+        planned: vec![(GroupId(6), wanted)],
+        obstacles: texts("why"),
+    };
+    check(&mut fixtures, &GetBalance, &balance);
+
+    let source = ProbedSource { cluster: "id".into(), topics: texts("a") };
+    check(&mut fixtures, &ProbeSource(LinkSpec::default()), &source);
+    let lag = LinkLag { measured: Wall(1), topics: [("a".into(), Some(2))].into(), unfinished: texts("why") };
+    check(&mut fixtures, &GetLinkLags, &[("old".into(), lag)].into());
+
+    check(&mut fixtures, &ProbeTierStore { store: TierStore::default(), sets_up: true }, &1);
+    let tier = TierReport {
+        problem: Some("why".into()),
+        losses: [(GroupId(1), "lost".into())].into(),
+        uploaded_bytes: 2,
+        downloaded_bytes: 3,
+        deleted_objects: 4,
+        pending_bytes: 5,
+    };
+    check(&mut fixtures, &GetTierReport, &tier);
+
+    let progress =
+        MoveProgress { step: "memory".into(), done_bytes: 1, total_bytes: 2, passes: 3, throttle_percent: 4 };
+    fixtures.encoding(V5, GetMoveProgress::SERVICE, &GetMoveProgress { id: 1 });
+    fixtures.encoding(V5, "move-progress", &progress);
+    check(&mut fixtures, &CountRelays {}, &1);
+    fixtures.encoding(V5, AwaitEgress::SERVICE, &AwaitEgress { vm: VmId(1), revision: 2 });
+    fixtures.finish();
+}
