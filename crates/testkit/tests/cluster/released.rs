@@ -5,6 +5,7 @@
 
 mod stored_0_2;
 mod stored_0_3;
+mod stored_0_4;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -48,7 +49,11 @@ fn data_of_the_first_release_is_whole_and_writable() {
 }
 
 fn unpack_fixture(name: &str, folder: &Folder) -> anyhow::Result<()> {
-    let archive = format!("{}/fixtures/{name}/data.tar.xz", env!("CARGO_MANIFEST_DIR"));
+    unpack_archive(name, "data", folder)
+}
+
+fn unpack_archive(fixture: &str, name: &str, folder: &Folder) -> anyhow::Result<()> {
+    let archive = format!("{}/fixtures/{fixture}/{name}.tar.xz", env!("CARGO_MANIFEST_DIR"));
     let unpacked =
         run("tar", &["-xJf", &archive, "-C", &folder.path().display().to_string()], Stdio::null(), PATIENCE)?;
     ensure!(unpacked.status.success(), "tar: {}", unpacked.text());
@@ -136,6 +141,7 @@ pub struct Release {
 pub const RELEASE_0_1: Release = Release { commit: "57b4f19", cluster_version: 2, bulk_path: "quic" };
 pub const RELEASE_0_2: Release = Release { commit: "106c85a", cluster_version: 3, bulk_path: "tcp" };
 pub const RELEASE_0_3: Release = Release { commit: "214c41d", cluster_version: 4, bulk_path: "tcp" };
+pub const RELEASE_0_4: Release = Release { commit: "17623e2", cluster_version: 5, bulk_path: "tcp" };
 /// The cluster version of the binary under test.
 pub const NEWEST: u64 = 5;
 
@@ -158,37 +164,49 @@ fn releases() -> anyhow::Result<PathBuf> {
     Ok(folder)
 }
 
-/// Runs the check of a release in that folder on the binary under test.
-fn check_stored(release: Release) -> anyhow::Result<()> {
-    let muster = muster_binary()?.display().to_string();
-    // The checks use the same ports.
-    let turn = std::fs::File::open(releases()?)?;
+/// Runs a script of that folder, which checks the binary under test.
+fn check(script: &str, arguments: &[&str]) -> anyhow::Result<()> {
+    let script = releases()?.join(script);
+    // The scripts have fixed ports. Only `cluster` may run beside another one.
+    let turn = std::fs::File::open(if script.ends_with("cluster") { script.clone() } else { releases()? })?;
     turn.lock()?;
-    let checked = if release.commit == RELEASE_0_1.commit {
-        run(releases()?.join("check"), &[&muster], Stdio::null(), CHECK_LIMIT)?
-    } else {
-        run(releases()?.join("stored"), &["check", &muster, release.commit], Stdio::null(), CHECK_LIMIT)?
-    };
+    let checked = run(script, arguments, Stdio::null(), CHECK_LIMIT)?;
     ensure!(checked.status.success() && checked.text().contains("ok "), "{}", checked.text());
     Ok(())
+}
+
+fn check_release(script: &str, release: Release) -> anyhow::Result<()> {
+    check(script, &["check", &muster_binary()?.display().to_string(), release.commit])
 }
 
 #[test]
 #[ignore = "part of the long suite, needs ../shared/released"]
 fn released_data_kept_beside_the_checkout_is_whole() -> anyhow::Result<()> {
-    check_stored(RELEASE_0_1)
+    check("check", &[&muster_binary()?.display().to_string()])
 }
 
 #[test]
 #[ignore = "part of the long suite, needs ../shared/released"]
 fn data_and_backups_of_0_2_beside_the_checkout_are_whole() -> anyhow::Result<()> {
-    check_stored(RELEASE_0_2)
+    check_release("stored", RELEASE_0_2)
+}
+
+#[test]
+#[ignore = "part of the long suite, needs ../shared/released"]
+fn data_and_backups_of_0_3_beside_the_checkout_are_whole() -> anyhow::Result<()> {
+    check_release("stored", RELEASE_0_3)
 }
 
 #[test]
 #[ignore = "needs ../shared/released"]
-fn data_and_backups_of_0_3_beside_the_checkout_are_whole() -> anyhow::Result<()> {
-    check_stored(RELEASE_0_3)
+fn data_and_backups_of_0_4_beside_the_checkout_are_whole() -> anyhow::Result<()> {
+    check_release("stored", RELEASE_0_4)
+}
+
+#[test]
+#[ignore = "needs ../shared/released"]
+fn the_cluster_of_0_4_beside_the_checkout_is_whole() -> anyhow::Result<()> {
+    check_release("cluster", RELEASE_0_4)
 }
 
 #[test]
@@ -204,9 +222,15 @@ fn a_rolling_upgrade_from_0_2_can_be_taken_back_and_repeated() {
 }
 
 #[test]
-#[ignore = "needs ../shared/released"]
+#[ignore = "part of the long suite, needs ../shared/released"]
 fn a_rolling_upgrade_from_0_3_can_be_taken_back_and_repeated() {
     upgrade_and_go_back(RELEASE_0_3);
+}
+
+#[test]
+#[ignore = "needs ../shared/released"]
+fn a_rolling_upgrade_from_0_4_can_be_taken_back_and_repeated() {
+    upgrade_and_go_back(RELEASE_0_4);
 }
 
 fn upgrade_and_go_back(release: Release) {
@@ -217,15 +241,18 @@ fn upgrade_and_go_back(release: Release) {
         cluster.form()?;
         cluster.wait_ready(PATIENCE)?;
         wait_tolerant(&cluster.nodes[0])?;
-        // With the version held, the release can be started again at any time.
-        let held = cluster.nodes[0].cli_json(&["cluster", "hold"])?;
-        ensure!(held["held_at"] == release.cluster_version, "{held}");
+        // The release can be started again as long as the version stays. One that has the newest version needs no hold.
+        let held_at = json!((release.cluster_version < NEWEST).then_some(release.cluster_version));
+        if !held_at.is_null() {
+            let held = cluster.nodes[0].cli_json(&["cluster", "hold"])?;
+            ensure!(held["held_at"] == held_at, "{held}");
+        }
         let load = Load::start(&cluster, LoadPlan { deadline: Duration::from_secs(30), ..LoadPlan::moderate() })?;
         wait_voters(&cluster.nodes[0], "load", 3)?;
         for program in [None, Some(program), None] {
             for at in 0..3 {
                 replace(&mut cluster, at, program.clone())?;
-                wait_version(&cluster, (release.cluster_version, json!(release.cluster_version)))?;
+                wait_version(&cluster, (release.cluster_version, held_at.clone()))?;
                 if at == 1 && program.is_none() {
                     let nodes = &cluster.nodes;
                     wait_paths(&nodes[0], &[(&nodes[1], "tcp"), (&nodes[2], release.bulk_path)])?;
@@ -304,7 +331,7 @@ fn a_volume_of_0_3_is_replicated_once_the_upgrade_is_complete() {
 
 /// Release 0.1.0 lets clients create topics with the names of Kafka's internal ones. They stay ordinary topics.
 #[test]
-#[ignore = "needs ../shared/released"]
+#[ignore = "part of the long suite, needs ../shared/released"]
 fn topics_with_kafkas_internal_names_keep_their_records() {
     const TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
     Folder::scenario("internal-names", |folder| {

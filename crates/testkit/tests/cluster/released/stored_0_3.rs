@@ -34,6 +34,7 @@ fn order(partition: i32, number: i32) -> String {
 }
 
 #[test]
+#[ignore = "part of the long suite"]
 fn the_data_directory_of_0_3_is_whole_and_writable() {
     Folder::scenario("released-data", |folder| {
         unpack_fixture("release-214c41d", folder)?;
@@ -76,7 +77,7 @@ fn ensure_unfinished_tasks(folder: &Folder, node: &Node) -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "needs make sql"]
+#[ignore = "part of the long suite, needs make sql"]
 fn the_columns_and_indexes_of_0_3_answer_queries() {
     Folder::scenario("released-parts", |folder| {
         unpack_fixture("release-214c41d", folder)?;
