@@ -293,6 +293,13 @@ fn partitions_of_version_5() {
     fixtures.value(V5, "tier-status", &status);
     let view = engine::TierView { local_start_offset: 1, end_offset: 2, bytes: 3, pending_bytes: 4 };
     fixtures.value(V5, "tier-view", &view);
+    let group = GroupView {
+        lost_in_wal: Some(5),
+        volume: Some(Box::default()),
+        tier: Some(Box::new(view)),
+        ..self::status().groups.remove(0)
+    };
+    fixtures.value(V5, "group-view", &group);
     let progress =
         coordinator::share::Progress { topic: "topic".into(), next: 1, pending: Vec::new(), topic_partitions: Some(2) };
     fixtures.value(V5, "share-progress", &progress);

@@ -124,6 +124,8 @@ fn volumes() {
     let staged =
         metadata::RestorePart::Volume { name: "name".into(), node: NodeId(2), size_mib: 64, owner, replicas: Some(3) };
     fixtures.value(ClusterVersion::V5, "restore-with-owner", &staged);
+    let restoring = metadata::Restoring { proven_apps: Some(vec!["shop".into()]), ..Default::default() };
+    fixtures.value(ClusterVersion::V5, "restoring-with-proven-apps", &restoring);
     fixtures.finish();
 }
 

@@ -7,8 +7,9 @@ use metadata::tiers::TierStore;
 use minicbor::{Decode, Encode};
 
 use super::{
-    AwaitEgress, BalanceReport, CountRelays, GetBalance, GetLinkLags, GetMoveProgress, GetTierReport, LinkLag,
-    MoveProgress, NodeShare, ProbeSource, ProbeTierStore, ProbedSource, TierReport,
+    AccessReport, AwaitEgress, BalanceReport, CertificateReport, CountRelays, GetBalance, GetHostReports, GetLinkLags,
+    GetMoveProgress, GetTierReport, HealthReport, HostReports, LinkLag, MoveProgress, NodeShare, ProbeSource,
+    ProbeTierStore, ProbedSource, TierReport,
 };
 use crate::HostCall;
 use crate::fixtures::Fixtures;
@@ -54,6 +55,20 @@ fn calls_of_version_5() {
         pending_bytes: 5,
     };
     check(&mut fixtures, &GetTierReport, &tier);
+
+    let health = HealthReport {
+        expiring_secrets: [("secret".into(), (Wall(1), Wall(2)))].into(),
+        volumes: [(GroupId(3), volume::Status::default())].into(),
+        tier: Some(tier),
+        ..HealthReport::default()
+    };
+    let reports = HostReports {
+        access: Some(AccessReport { exposed: texts("Kafka"), clients: Vec::new() }),
+        certificate: Some(CertificateReport::default()),
+        health: Some(health),
+        load: None,
+    };
+    check(&mut fixtures, &GetHostReports, &reports);
 
     let progress =
         MoveProgress { step: "memory".into(), done_bytes: 1, total_bytes: 2, passes: 3, throttle_percent: 4 };
