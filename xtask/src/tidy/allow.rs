@@ -22,6 +22,12 @@ pub const EXCEPTIONS: &[Exception] = &[
         reason: "its tests restart nodes on their ports, and testkit, which imports no other crate, gives those out",
     },
     Exception {
+        rule: "layer-of-tests",
+        path: "crates/guestnet/Cargo.toml",
+        item: "allocator",
+        reason: "its benchmark is a program, which must allocate as muster does",
+    },
+    Exception {
         rule: "poisoned-lock",
         path: "crates/guest-agent/src/threads.rs",
         item: "",

@@ -11,7 +11,6 @@ use super::Finding;
 
 /// Every crate and its layer, lowest first.
 pub const LAYERS: &[(&str, u8)] = &[
-    ("allocator", 0),
     ("base", 0),
     ("wire", 1),
     ("journal", 1),
@@ -30,6 +29,7 @@ pub const LAYERS: &[(&str, u8)] = &[
     ("archive", 3),
     ("metadata", 3),
     ("engine", 4),
+    ("allocator", 5),
     ("runtime", 5),
     ("filecopy", 5),
     ("guestnet", 5),
