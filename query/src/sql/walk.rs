@@ -1,7 +1,7 @@
 //! Walks a syntax tree. Use these functions instead of `Visit::visit` and `visit_expressions`.
 //!
-//! The parser's walk is generic over its visitor, and each visitor compiles a copy for over a thousand types of nodes, which takes
-//! about eight seconds in a release build. Here all visitors are trait objects, so there are two copies.
+//! The parser's walk is generic over its visitor, so each visitor compiles a copy for all types of nodes. Twenty copies would
+//! double this crate's code and the compiler's memory. Here all visitors are trait objects, so there are two.
 
 use std::ops::ControlFlow;
 
