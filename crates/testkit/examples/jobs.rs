@@ -106,7 +106,7 @@ fn queues(folder: &Folder, java: &Java, nodes: usize, records: &str) -> anyhow::
         ("share.coordinator.state.topic.replication.factor", nodes.to_string()),
         ("share.coordinator.state.topic.min.isr", nodes.min(2).to_string()),
     ];
-    let kafka = Kafka::start_with(java, folder, nodes, &own_topics)?;
+    let kafka = Kafka::start(java, folder, nodes, &own_topics)?;
     let brokers = [cluster.nodes[0].kafka, kafka.addresses[0]];
     let tool = |name, broker, line: String| java.tool(name, broker, &line.split(' ').collect::<Vec<_>>());
     for broker in brokers {

@@ -11,6 +11,15 @@ use crate::{Finished, Folder, Process, free_port, wait_until};
 
 /// Of starts and of single commands.
 const LIMIT: Duration = Duration::from_secs(120);
+/// By default, these waits take 2, 9 and 3 s.
+const QUICK_SETTINGS: [(&str, &str); 3] = [
+    ("broker.heartbeat.interval.ms", "500"),
+    ("broker.session.timeout.ms", "4000"),
+    ("group.initial.rebalance.delay.ms", "0"),
+];
+
+/// Makes the command that starts a class.
+type Launch = fn(&Java, &str) -> Command;
 
 /// Kafka's programs.
 #[derive(Clone, Debug)]
@@ -66,32 +75,44 @@ fn finish(command: &mut Command) -> anyhow::Result<Finished> {
 #[derive(Debug)]
 pub struct Kafka {
     java: Java,
+    launch: Launch,
     folder: PathBuf,
     pub processes: Vec<Process>,
     pub addresses: Vec<SocketAddr>,
 }
 
 impl Kafka {
-    /// Starts so many nodes, and waits until they take topics.
-    ///
-    /// # Errors
-    /// If they do not.
-    pub fn start(java: &Java, folder: &Folder, nodes: usize) -> anyhow::Result<Kafka> {
-        Kafka::start_with(java, folder, nodes, &[])
-    }
-
-    /// As [`Kafka::start`], with broker settings that override the usual ones.
+    /// Starts so many nodes at their full speed, and waits until they take topics. `more` overrides the usual settings.
     ///
     /// # Errors
     /// If the nodes do not take topics.
-    pub fn start_with(java: &Java, folder: &Folder, nodes: usize, more: &[(&str, String)]) -> anyhow::Result<Kafka> {
+    pub fn start(java: &Java, folder: &Folder, nodes: usize, more: &[(&str, String)]) -> anyhow::Result<Kafka> {
+        Kafka::start_as(Java::command, java, folder, nodes, more)
+    }
+
+    /// As [`Kafka::start`], for tests. The nodes take less CPU time to start, and notice sooner that one has died.
+    ///
+    /// # Errors
+    /// If the nodes do not take topics.
+    pub fn start_light(java: &Java, folder: &Folder, nodes: usize, more: &[(&str, String)]) -> anyhow::Result<Kafka> {
+        let quick = QUICK_SETTINGS.map(|(key, value)| (key, value.to_owned()));
+        Kafka::start_as(Java::light_command, java, folder, nodes, &[&quick, more].concat())
+    }
+
+    fn start_as(
+        launch: Launch,
+        java: &Java,
+        folder: &Folder,
+        nodes: usize,
+        more: &[(&str, String)],
+    ) -> anyhow::Result<Kafka> {
         let ports: Vec<(u16, u16)> =
             (0..nodes).map(|_| Ok((free_port()?, free_port()?))).collect::<anyhow::Result<_>>()?;
         let voters: Vec<String> =
             ports.iter().zip(1..).map(|((_, port), id)| format!("{id}@127.0.0.1:{port}")).collect();
         let addresses = ports.iter().map(|(port, _)| SocketAddr::from(([127, 0, 0, 1], *port))).collect();
         let mut kafka =
-            Kafka { java: java.clone(), folder: folder.path().to_owned(), processes: Vec::new(), addresses };
+            Kafka { java: java.clone(), launch, folder: folder.path().to_owned(), processes: Vec::new(), addresses };
         for (at, (port, controller)) in ports.iter().enumerate() {
             let settings = [
                 ("process.roles", "broker,controller".to_owned()),
@@ -123,7 +144,8 @@ impl Kafka {
     /// # Errors
     /// If there is no Java.
     pub fn start_node(&self, at: usize) -> anyhow::Result<Process> {
-        Process::start(self.java.command("kafka.Kafka").arg(self.settings_file(at)), &self.name(at), &self.folder)
+        let mut command = (self.launch)(&self.java, "kafka.Kafka");
+        Process::start(command.arg(self.settings_file(at)), &self.name(at), &self.folder)
     }
 
     /// Creates a topic with replicas on all nodes. `more`: further arguments of `kafka-topics.sh`.

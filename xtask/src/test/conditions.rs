@@ -15,6 +15,8 @@ pub enum Suite {
     Long,
     /// Those of `make test WHAT=vms`
     Vms,
+    /// Those of `make test WHAT=interop`
+    Interop,
     /// Those of `make test WHAT=sql`, with TEST_LONG=1
     Sql,
     /// Those of `make test WHAT=scale`, which need an optimized binary in MUSTER_BIN
@@ -32,15 +34,16 @@ pub enum Condition {
     Root,
     RealTime,
     Releases,
-    /// `make sql` has put it beside the binary.
+    /// `make sql` has put it beside the binary, or `MUSTER_BIN` names a release, which contains it.
     QueryEngine,
     /// `scripts/setup --references` has installed it.
     DockerCompose,
 }
 
-const REASONS: [(Condition, &str); 10] = [
+const REASONS: [(Condition, &str); 11] = [
     (Condition::Suite(Suite::Long), "part of the long suite"),
     (Condition::Suite(Suite::Vms), "part of the vms suite"),
+    (Condition::Suite(Suite::Interop), "part of the interop suite"),
     (Condition::Suite(Suite::Scale), "part of the scale suite"),
     (Condition::Suite(Suite::Hosts), "part of the hosts suite"),
     (Condition::IdleMachine, "needs an idle machine"),
@@ -69,7 +72,7 @@ impl Machine {
             is_root: rustix::process::geteuid().is_root(),
             has_real_time: real_time.is_ok_and(|status| status.success()),
             has_releases: root.join("../shared/released").is_dir(),
-            has_query_engine: target.join("debug/muster-query").exists(),
+            has_query_engine: std::env::var_os("MUSTER_BIN").is_some() || target.join("debug/muster-query").exists(),
             has_docker_compose: target.join("docker-compose/bin/docker-compose").exists(),
         }
     }

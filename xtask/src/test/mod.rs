@@ -87,7 +87,7 @@ pub fn run(root: &Path, options: &Options) -> anyhow::Result<ExitCode> {
         let skipped = report.skipped_lines().join("\n");
         ensure!(!skipped.is_empty(), "no test matches {:?}: check the filters, --package and --suite", options.filters);
         bail!(
-            "{skipped}\nno test ran: all that match are skipped. To run those of a suite, add --suite long, vms or sql"
+            "{skipped}\nno test ran: all that match are skipped. To run those of a suite, add --suite long, vms, interop or sql"
         );
     }
     let passed = Passed::read(std::env::var_os(passed::VARIABLE).map(PathBuf::from));

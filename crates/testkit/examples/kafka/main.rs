@@ -118,5 +118,5 @@ fn start_kafka(java: &Java, folder: &Folder, nodes: usize) -> anyhow::Result<Kaf
         ("offsets.topic.replication.factor", nodes.to_string()),
         ("log.initial.task.delay.ms", "100".to_owned()),
     ];
-    Kafka::start_with(java, folder, nodes, &settings)
+    Kafka::start(java, folder, nodes, &settings)
 }

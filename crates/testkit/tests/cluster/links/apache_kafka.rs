@@ -12,7 +12,7 @@ const SINGLE_BROKER: [(&str, &str); 3] = [
 ];
 
 fn start_kafka(folder: &Folder, settings: &[(&str, &str)]) -> anyhow::Result<Kafka> {
-    Kafka::start_with(
+    Kafka::start_light(
         &java()?,
         folder,
         1,
@@ -141,7 +141,7 @@ END"#))?;
 #[ignore = "part of the long suite"]
 fn a_streams_application_moves_without_counting_twice() {
     Folder::scenario("link-streams", |folder| {
-        let mut old = Kafka::start_with(&java()?, folder, 3, &[("default.replication.factor", "3".into())])?;
+        let mut old = Kafka::start_light(&java()?, folder, 3, &[("default.replication.factor", "3".into())])?;
         let new = Cluster::start(folder, 3)?;
         let shell = shell(folder, old.addresses[0], &new.nodes[0])?.with("
             write() { seq 100 | sed 's/$/:pack my box/' | kcat -b $1 -P -K: -t lines -X enable.idempotence=true; }

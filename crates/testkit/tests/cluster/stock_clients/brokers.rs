@@ -19,7 +19,7 @@ pub enum Brokers {
 impl Brokers {
     pub fn start(folder: &Folder, topics: &[&str]) -> anyhow::Result<Brokers> {
         if std::env::var_os("TEST_APACHE_KAFKA").is_some() {
-            let kafka = Kafka::start(&java()?, folder, NODES)?;
+            let kafka = Kafka::start_light(&java()?, folder, NODES, &[])?;
             topics.iter().try_for_each(|topic| kafka.create_topic(topic, PARTITIONS, &[]))?;
             return Ok(Brokers::Apache(kafka));
         }

@@ -42,7 +42,7 @@ fn tombstone(key: &str) -> Sample {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn each_client_reads_what_each_client_writes() {
     Folder::scenario("codecs", |folder| {
         let brokers = Brokers::start(folder, &[TOPIC])?;
@@ -79,7 +79,7 @@ fn each_client_reads_what_each_client_writes() {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn a_topic_can_have_a_codec_of_its_own() {
     Folder::scenario("topic-codec", |folder| {
         let brokers = Brokers::start(folder, &[])?;

@@ -1,5 +1,5 @@
-//! Kafka Connect copies a file to a topic, and the topic to another file. In the long form, each node is killed and the
-//! worker is restarted.
+//! Kafka Connect copies a file to a topic, and the topic to another file, while each node is killed and the worker is
+//! restarted.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -11,9 +11,9 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 use testkit::{Api, Folder, Java, Process, Signal, free_port, wait_until};
 
+use super::LIMIT;
 use super::brokers::Brokers;
 use super::client::java;
-use super::{LIMIT, long_form};
 
 const SETTINGS: &str = "\
 key.converter=org.apache.kafka.connect.json.JsonConverter
@@ -33,7 +33,7 @@ exactly.once.source.support=enabled
 ";
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn a_standalone_worker_copies_a_file() {
     Folder::scenario("connect-standalone", |folder| {
         let mut brokers = Brokers::start(folder, &[])?;
@@ -48,7 +48,7 @@ fn a_standalone_worker_copies_a_file() {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn a_distributed_worker_copies_a_file_exactly_once() {
     Folder::scenario("connect-distributed", |folder| {
         let mut brokers = Brokers::start(folder, &[])?;
@@ -104,13 +104,11 @@ impl<'a> Worker<'a> {
 
     fn check(&mut self, brokers: &mut Brokers) -> anyhow::Result<()> {
         self.copy_more()?;
-        if long_form() {
-            brokers.without_each_node(|| self.copy_more())?;
-            // Both connectors go on from the offsets that they have stored.
-            self.process.signal(Signal::Terminate)?;
-            self.process.wait(LIMIT)?;
-            self.process = Process::start(&mut self.command, "worker", self.folder)?;
-        }
+        brokers.without_each_node(|| self.copy_more())?;
+        // Both connectors go on from the offsets that they have stored.
+        self.process.signal(Signal::Terminate)?;
+        self.process.wait(LIMIT)?;
+        self.process = Process::start(&mut self.command, "worker", self.folder)?;
         self.copy_more()
     }
 

@@ -5,15 +5,15 @@ use std::fs::{self, File};
 use anyhow::ensure;
 use testkit::{Folder, Process};
 
+use super::LIMIT;
 use super::brokers::Brokers;
 use super::client::java;
-use super::{LIMIT, long_form};
 
 const CONSUMER: &str = "consumer.ConsoleConsumer";
 const GROUPS: &str = "consumer.group.ConsumerGroupCommand";
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn a_topic_and_a_group_from_creation_to_deletion() {
     Folder::scenario("everyday-tools", |folder| {
         let brokers = Brokers::start(folder, &[])?;
@@ -26,12 +26,10 @@ fn a_topic_and_a_group_from_creation_to_deletion() {
         fs::write(&file, r#"{"version": 1, "partitions": [{"topic": "notes", "partition": 0, "offset": 1}]}"#)?;
         shows(&brokers, "DeleteRecordsCommand", &format!("--offset-json-file {}", file.display()), "low_watermark: 1")?;
         shows(&brokers, "GetOffsetShell", "--topic notes --time earliest", "notes:0:1")?;
-        if long_form() {
-            look_at_the_cluster(&brokers)?;
-            change_settings(&brokers)?;
-            manage_the_group(&brokers)?;
-            run_test_tools(&brokers)?;
-        }
+        look_at_the_cluster(&brokers)?;
+        change_settings(&brokers)?;
+        manage_the_group(&brokers)?;
+        run_test_tools(&brokers)?;
         brokers.tool("TopicCommand", "--delete --topic notes")?;
         brokers.wait_printed("TopicCommand", "--list", |topics| !topics.contains("notes"))
     });

@@ -19,7 +19,7 @@ const WATCHER: usize = 1;
 const MEMBERS: usize = 2;
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn a_group_changes_its_protocol_both_ways() {
     Folder::scenario("migration", |folder| {
         let mut brokers = Brokers::start(folder, &[TOPIC])?;

@@ -24,8 +24,3 @@ use std::time::Duration;
 const PARTITIONS: usize = 3;
 /// Longer than the timeouts after which clients try again: 30 s for requests, 45 s for sessions.
 const LIMIT: Duration = Duration::from_secs(120);
-
-/// Whether this is `make test WHAT=interop`, which has time for more tools and more failures than the other targets.
-fn long_form() -> bool {
-    std::env::var_os("TEST_INTEROP").is_some()
-}

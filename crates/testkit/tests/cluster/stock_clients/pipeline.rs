@@ -14,19 +14,19 @@ const PRODUCER: usize = 0;
 const CONSUMERS: usize = 2;
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn kafka_clients_for_java() {
     check("java", Library::Java, &["consumer", "classic"]);
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn confluent_kafka() {
     check("confluent-kafka", Library::ConfluentKafka, &["classic", "consumer"]);
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn kafka_python() {
     check("kafka-python", Library::KafkaPython, &["classic"]);
 }
@@ -37,19 +37,19 @@ fn franz_go() {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn kafka_clients_3_for_java() {
     check("java-3", Library::Java3, &["classic"]);
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn sarama() {
     check("sarama", Library::Sarama, &["classic"]);
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn kafkajs() {
     check("kafkajs", Library::KafkaJs, &["classic"]);
 }
@@ -65,9 +65,7 @@ fn check(name: &str, library: Library, protocols: &[&str]) {
             all.push(clients.start("consume", COPY, protocol, protocol)?);
         }
         wait_for_new_records(&mut all)?;
-        if super::long_form() || !matches!(library, Library::Java3 | Library::Sarama | Library::KafkaJs) {
-            brokers.without_each_node(|| wait_for_new_records(&mut all))?;
-        }
+        brokers.without_each_node(|| wait_for_new_records(&mut all))?;
 
         all[PRODUCER].stop()?;
         let count = all[PRODUCER].acknowledged();

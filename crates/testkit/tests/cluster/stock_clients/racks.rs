@@ -11,7 +11,7 @@ const RECORD_BYTES: usize = 500_000;
 const RECORDS: usize = 8;
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn a_consumer_reads_from_the_follower_in_its_rack() {
     Folder::scenario("racks", |folder| {
         let mut cluster = Cluster::prepare(folder, 3)?;

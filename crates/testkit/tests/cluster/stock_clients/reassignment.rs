@@ -49,7 +49,7 @@ fn write_plan(folder: &Folder, broker: i64) -> anyhow::Result<String> {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn a_throttle_holds_a_move_until_it_is_raised() {
     Folder::scenario("reassign-short", |folder| {
         let cluster = Cluster::start(folder, 2)?;
@@ -69,7 +69,7 @@ fn a_throttle_holds_a_move_until_it_is_raised() {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn a_throttled_move_survives_a_kill_and_loses_nothing() {
     Folder::scenario("reassign-tool", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;

@@ -4,11 +4,11 @@ use anyhow::ensure;
 use serde_json::json;
 use testkit::{Cluster, Folder, Process, wait_until};
 
+use super::LIMIT;
 use super::client::python;
-use super::{LIMIT, long_form};
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn other_implementations_agree_on_compatibility() {
     Folder::scenario("schema-rules", |folder| {
         let cluster = Cluster::start(folder, 1)?;
@@ -17,7 +17,7 @@ fn other_implementations_agree_on_compatibility() {
             node.api().put("/schema-registry/mode", &json!({ "mode": "READWRITE" }))?.ok()
         })?;
         let mut command = python("judge_compatibility.py")?;
-        command.arg(node.api.to_string()).arg(if long_form() { "1000" } else { "100" });
+        command.arg(node.api.to_string()).arg("1000");
         let mut judge = Process::start(&mut command, "judge", folder.path())?;
         ensure!(judge.wait(5 * LIMIT)?.status.success(), "{}", judge.last_words());
         println!("{}", judge.output());

@@ -32,7 +32,7 @@ fn sorted(lines: impl Iterator<Item = String>) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn each_verdict_has_its_effect() {
     Folder::scenario("share-verdicts", |folder| {
         let brokers = Brokers::start(folder, &["tasks", "dlq.tasks"])?;
@@ -62,7 +62,7 @@ fn each_verdict_has_its_effect() {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn workers_finish_every_record_while_nodes_are_killed() {
     Folder::scenario("share-kills", |folder| {
         let mut brokers = Brokers::start(folder, &["tasks"])?;
@@ -118,7 +118,7 @@ fn check(group: &[Client], written: usize) -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn kafkas_tool_shows_resets_and_deletes_a_share_group() {
     Folder::scenario("share-tool", |folder| {
         let brokers = Brokers::start(folder, &["tasks"])?;
@@ -163,7 +163,7 @@ for number in range(6):
 "#;
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn a_declared_group_skips_aborted_records_and_continues_after_a_restore() {
     let start = |folder: &Folder| {
         let cluster = testkit::Cluster::start(folder, 1)?;
@@ -238,7 +238,7 @@ fn accepts(numbers: impl IntoIterator<Item = usize>) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn gaps_inside_of_compacted_batches_are_finished() {
     Folder::scenario("share-compacted", |folder| {
         let brokers = Brokers::start(folder, &["tasks"])?;
@@ -258,7 +258,7 @@ fn gaps_inside_of_compacted_batches_are_finished() {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn a_trimmed_partition_is_read_from_its_first_record() {
     Folder::scenario("share-trimmed", |folder| {
         let brokers = Brokers::start(folder, &["tasks"])?;
@@ -271,7 +271,7 @@ fn a_trimmed_partition_is_read_from_its_first_record() {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn added_partitions_are_read_from_their_start() {
     Folder::scenario("share-grown", |folder| {
         let brokers = Brokers::start(folder, &["tasks"])?;
@@ -296,7 +296,7 @@ fn added_partitions_are_read_from_their_start() {
 
 /// The app's program does nothing, and a stock client beside it reads in its place.
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn a_record_for_its_share_group_wakes_an_app() {
     Folder::scenario("share-sleep", |folder| {
         let cluster = testkit::Cluster::start(folder, 1)?;

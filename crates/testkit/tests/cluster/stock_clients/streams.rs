@@ -1,4 +1,4 @@
-//! A Kafka Streams word count with `exactly_once_v2` counts each word once. In the long form, each node and then the
+//! A Kafka Streams word count with `exactly_once_v2` counts each word once, also if each node and then the
 //! application are killed while it works.
 
 use std::collections::BTreeMap;
@@ -7,9 +7,9 @@ use std::slice;
 use anyhow::ensure;
 use testkit::{Folder, Kcat, wait_until};
 
+use super::LIMIT;
 use super::brokers::Brokers;
 use super::client::{Client, Clients, Library, wait_for};
-use super::{LIMIT, long_form};
 
 const INPUT: &str = "lines";
 const OUTPUT: &str = "lines-counts";
@@ -74,7 +74,7 @@ fn a_word_count_is_right() {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn words_are_counted_exactly_once() {
     Folder::scenario("streams", |folder| {
         let mut brokers = Brokers::start(folder, &[INPUT, OUTPUT])?;
@@ -86,19 +86,17 @@ fn words_are_counted_exactly_once() {
         // The application deletes what it has processed.
         text.write_until_shortened(REPARTITION)?;
 
-        if long_form() {
-            text.write_more()?;
-            brokers.without_each_node(|| text.write_more().and_then(|()| text.wait_counted(&mut instance)))?;
-            brokers.compact_soon(CHANGELOG)?;
-            text.write_until_shortened(CHANGELOG)?;
-            text.write_more()?;
-            drop(instance); // Kills it.
-            instance = clients.start("count", INPUT, APPLICATION, "")?;
-            text.write_more()?;
-            text.wait_counted(&mut instance)?;
-            let restored: usize = instance.numbers().iter().sum();
-            ensure!(restored >= WORDS.len(), "only {restored} records were restored");
-        }
+        text.write_more()?;
+        brokers.without_each_node(|| text.write_more().and_then(|()| text.wait_counted(&mut instance)))?;
+        brokers.compact_soon(CHANGELOG)?;
+        text.write_until_shortened(CHANGELOG)?;
+        text.write_more()?;
+        drop(instance); // Kills it.
+        instance = clients.start("count", INPUT, APPLICATION, "")?;
+        text.write_more()?;
+        text.wait_counted(&mut instance)?;
+        let restored: usize = instance.numbers().iter().sum();
+        ensure!(restored >= WORDS.len(), "only {restored} records were restored");
         text.wait_counted(&mut instance)?;
         instance.stop()?;
         reset(&brokers)

@@ -30,7 +30,7 @@ fn ensure_committed(brokers: &Brokers, expected: &[&str]) -> anyhow::Result<()> 
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn an_open_transaction_is_found_and_aborted() {
     Folder::scenario("transactions-tool", |folder| {
         let brokers = Brokers::start(folder, &[TOPIC])?;
@@ -60,7 +60,7 @@ fn an_open_transaction_is_found_and_aborted() {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the interop suite"]
 fn a_topic_gets_a_partition_and_its_group_reads_it() {
     Folder::scenario("topics-tool", |folder| {
         let brokers = Brokers::start(folder, &["growing"])?;
