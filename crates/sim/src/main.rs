@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
-use sim::plants::{Hunt, hunt, markdown, seeds_allowed};
+use sim::plants::{Hunt, hunt_from, markdown, noted_seed, seeds_allowed};
 use sim::{Explorer, FaultSet, Mistake, Only, SimConfig, commit};
 
 /// Between two lines about how far a long run is.
@@ -109,6 +109,9 @@ enum Command {
         /// Write the results into this file, as Markdown.
         #[arg(long, value_name = "FILE", conflicts_with = "only")]
         page: Option<PathBuf>,
+        /// Try the seeds that an earlier `--page` wrote into this file before all others.
+        #[arg(long, value_name = "FILE")]
+        known_seeds: Option<PathBuf>,
     },
 }
 
@@ -269,14 +272,18 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Scale { seed, nodes } => Ok(scale(seed, usize::from(nodes))),
         Command::Shrink { logs, world } => shrink(&world.config(false), &logs),
         Command::Explore { minutes, seed, jobs, logs } => explore(minutes, seed, jobs.unwrap_or_else(cores), &logs),
-        Command::Plants { seeds_max, seconds, only, jobs, page } => {
+        Command::Plants { seeds_max, seconds, only, jobs, page, known_seeds } => {
+            let read =
+                |file: PathBuf| std::fs::read_to_string(&file).context(format!("cannot read {}", file.display()));
+            let known = known_seeds.map(read).transpose()?.unwrap_or_default();
             // Panics are expected here.
             std::panic::set_hook(Box::new(|_| {}));
             let mut hunts = Vec::new();
             for mistake in Mistake::all().filter(|mistake| only.is_empty() || only.contains(mistake)) {
                 let cfg = SimConfig::with_mistake(mistake, 1);
                 let cfg = SimConfig { seconds: seconds.unwrap_or(cfg.seconds), ..cfg };
-                let hunt = hunt(&cfg, seeds_max.unwrap_or_else(|| seeds_allowed(mistake)), jobs.unwrap_or_else(cores));
+                let seeds_max = seeds_max.unwrap_or_else(|| seeds_allowed(mistake));
+                let hunt = hunt_from(noted_seed(&known, mistake), &cfg, seeds_max, jobs.unwrap_or_else(cores));
                 println!("{hunt}");
                 hunts.push(hunt);
             }

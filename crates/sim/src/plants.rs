@@ -161,6 +161,24 @@ pub fn hunt(cfg: &SimConfig, seeds_max: u64, jobs: usize) -> Hunt {
     hunt
 }
 
+/// As [`hunt`], but tries `known_seed` before all others. That saves most runs while the seeds mean what they did.
+#[must_use]
+pub fn hunt_from(known_seed: Option<u64>, cfg: &SimConfig, seeds_max: u64, jobs: usize) -> Hunt {
+    let allowed = known_seed.filter(|seed| (cfg.seed..cfg.seed + seeds_max).contains(seed));
+    match allowed.map(|seed| hunt(&SimConfig { seed, ..cfg.clone() }, 1, 1)) {
+        Some(known) if known.has_succeeded() || known.real.is_some() => Hunt { cfg: cfg.clone(), seeds_max, ..known },
+        _ => hunt(cfg, seeds_max, jobs),
+    }
+}
+
+/// The seed that showed `mistake`, according to a `page` that [`markdown`] has written.
+#[must_use]
+pub fn noted_seed(page: &str, mistake: Mistake) -> Option<u64> {
+    let start = format!("| `{}` |", mistake.name());
+    let (_, after) = page.lines().find(|line| line.starts_with(&start))?.split_once("`--seed ")?;
+    after.split(' ').next()?.parse().ok()
+}
+
 impl fmt::Display for Hunt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (name, meaning) = (self.mistake.name(), self.mistake.meaning());
@@ -202,7 +220,8 @@ fn introduction(usual: &str) -> String {
          Mistakes are planted one at a time, to show that the simulator would find them. The tables say after how many \
          seeds\n(counted from 1) a check failed, and which one. docs/contribute/testing.md explains \
          how it works.\n\n\
-         `make test WHAT=plants` looks for all of them and writes this page. `make test` looks for those in the simulator's seams.\n\n\
+         `make test WHAT=plants` looks for all of them and writes this page. Without `FULL=1` it tries the seed of a row \
+         first, so an\nearlier one may fail too. `make test` looks for those in the simulator's seams.\n\n\
          To see one again, set the faults that most of them need, and pass the last column to `muster-sim replay`:\n\n\
          ```\nUSUAL={usual}\n```\n\n"
     )
@@ -248,6 +267,23 @@ mod tests {
         assert!(!ended_by(None).has_succeeded());
         let bypassed = ended_by(Some(alerts::ONCE));
         assert!(!bypassed.has_succeeded() && bypassed.to_string().contains(jobs::TICKS), "{bypassed}");
+    }
+
+    #[test]
+    fn a_known_seed_is_tried_first_and_is_not_trusted() {
+        let mistake = Mistake::Code(Plant::VoteTwice);
+        let cfg = SimConfig::with_mistake(mistake, 1);
+        let first = hunt(&cfg, 100, 1).seeds().expect("the mistake is found");
+        let (later, _) =
+            hunt(&SimConfig { seed: first + 1, ..cfg.clone() }, 100, 1).found.expect("another seed shows it");
+
+        let page = markdown(&[hunt_from(Some(later), &cfg, 200, 1)]);
+        assert_eq!(noted_seed(&page, mistake), Some(later));
+        assert_eq!(noted_seed(&page, Mistake::Code(Plant::TickRepeated)), None);
+        assert_eq!(hunt_from(Some(later), &cfg, first, 1).seeds(), Some(first), "the known seed is beyond the limit");
+        let shows_nothing = |seed: &u64| !hunt(&SimConfig { seed: *seed, ..cfg.clone() }, 1, 1).has_succeeded();
+        let stale = (1..100).find(shows_nothing).expect("the mistake needs a fault at the right moment");
+        assert_eq!(hunt_from(Some(stale), &cfg, 100, 1).seeds(), Some(first));
     }
 
     /// Only `make test WHAT=plants` knows the seeds, so this test compares the rest.
