@@ -12,11 +12,19 @@ const ZONES: &str = "/usr/share/zoneinfo";
 
 /// A local time in RFC 3339. Any other text is returned as it is, for the operation to judge.
 pub(crate) fn complete(text: &str) -> Result<String, LocalError> {
-    let zone = match std::env::var("TZ") {
-        Ok(name) => named_zone(&name).ok_or(LocalError::UnknownTimeZone { name })?,
-        Err(_) => named_zone("/etc/localtime").unwrap_or(TimeZone::UTC),
+    complete_in(text, std::env::var("TZ").ok(), Timestamp::now())
+}
+
+fn complete_in(text: &str, zone_name: Option<String>, now: Timestamp) -> Result<String, LocalError> {
+    // Other texts need no zone, so they also work where its file is missing, as in the container image.
+    if resolve(text, &TimeZone::UTC, now).is_none() {
+        return Ok(text.to_owned());
+    }
+    let zone = match zone_name {
+        Some(name) => named_zone(&name).ok_or(LocalError::UnknownTimeZone { name })?,
+        None => named_zone("/etc/localtime").unwrap_or(TimeZone::UTC),
     };
-    Ok(resolve(text, &zone, Timestamp::now()).unwrap_or_else(|| text.to_owned()))
+    Ok(resolve(text, &zone, now).unwrap_or_else(|| text.to_owned()))
 }
 
 /// The zone for a value of `TZ`, as tzset(3) describes it.
@@ -53,6 +61,15 @@ fn resolve(text: &str, zone: &TimeZone, now: Timestamp) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_local_time_needs_its_zone() {
+        let without_zone = |text| complete_in(text, Some("No/Where".to_owned()), Timestamp::UNIX_EPOCH);
+        for text in ["1h", "2026-01-31T10:00:00Z"] {
+            assert_eq!(without_zone(text).unwrap(), text);
+        }
+        assert!(matches!(without_zone("03:12"), Err(LocalError::UnknownTimeZone { .. })));
+    }
 
     #[test]
     fn local_times_get_their_day_and_offset() {
