@@ -1,4 +1,4 @@
-//! What is done to the repository rather than by muster: `cargo xtask test`, `test-all` and `tidy`.
+//! What is done to the repository rather than by muster: `cargo xtask test`, `test-all`, `tidy` and `freeze`.
 
 mod test;
 mod test_all;
@@ -18,6 +18,8 @@ enum Task {
     TestAll(test_all::Options),
     /// Check project rules: layers, bans, documentation that matches the code
     Tidy,
+    /// For a release: list its stored and sent types and its services, which `tidy` then keeps from changing
+    Freeze,
 }
 
 fn main() -> ExitCode {
@@ -25,6 +27,7 @@ fn main() -> ExitCode {
         Task::Test(options) => test::run(&root(), &options),
         Task::TestAll(options) => test_all::run(&root(), &options),
         Task::Tidy => tidy::run(&root()).map(|()| ExitCode::SUCCESS),
+        Task::Freeze => tidy::freeze(&root()).map(|()| ExitCode::SUCCESS),
     };
     outcome.unwrap_or_else(|error| {
         eprintln!("{error:#}");

@@ -10,6 +10,7 @@ mod cycles;
 mod documents;
 mod engine;
 mod failures;
+mod frozen;
 mod layers;
 mod licences;
 mod links;
@@ -59,6 +60,14 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
     bail!("{list}tidy: {} finding(s)", findings.len())
 }
 
+/// Notes the formats of the repository at `root` as those of a release.
+///
+/// # Errors
+/// If a file cannot be read or written.
+pub fn freeze(root: &Path) -> anyhow::Result<()> {
+    frozen::write(root, &read_sources(root)?)
+}
+
 /// Every finding in the repository at `root`, exceptions taken out.
 fn check(root: &Path) -> anyhow::Result<Vec<Finding>> {
     let sources = read_sources(root)?;
@@ -77,6 +86,7 @@ fn check(root: &Path) -> anyhow::Result<Vec<Finding>> {
     findings.extend(documents::check(root, &sources, &metadata)?);
     findings.extend(engine::check(root, &sources)?);
     findings.extend(failures::check(root, &sources)?);
+    findings.extend(frozen::check(root, &sources)?);
     findings.extend(links::check(root)?);
     Ok(allow::without_exceptions(findings, allow::EXCEPTIONS))
 }
