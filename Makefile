@@ -1,8 +1,10 @@
 # The commands of this repository. `make` alone lists them; docs/contribute/building.md explains the builds.
 
 export CARGO ?= cargo
-TARGET_DIR := $(or $(CARGO_TARGET_DIR),$(CURDIR)/target)
+TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
 $(if $(word 2,$(TARGET_DIR)),$(error make cannot work with the space in "$(TARGET_DIR)": move the clone to a path without one))
+# A `build.target-dir` in Cargo's configuration would put the programs where the rules below do not look.
+export CARGO_TARGET_DIR := $(TARGET_DIR)
 RELEASE := $(TARGET_DIR)/release/muster
 DEBUG_ENGINE := $(TARGET_DIR)/debug/muster-query
 
@@ -54,9 +56,10 @@ build:
 	@echo "built $(RELEASE); \`sudo make install\` installs it"
 
 # After `make build`, `sudo make install` needs no Rust for root.
-$(RELEASE): Cargo.toml Cargo.lock $(wildcard query/Cargo.*) $(wildcard console/dist/index.html) $(shell find crates $(wildcard query) -path '*/src/*' -type f ! -path 'crates/sim/*' ! -path 'crates/testkit/*')
+$(RELEASE): Cargo.toml Cargo.lock $(wildcard query/Cargo.*) $(wildcard console/dist/index.html) $(shell find crates $(wildcard query) \
+		-type f '(' -path '*/src/*' -o -name build.rs -o -name Cargo.toml ')' ! -path 'crates/sim/*' ! -path 'crates/testkit/*')
 	@command -v $(CARGO) >/dev/null || { \
-		echo "muster is not built yet, or the sources are newer: run \`make build\` as a user who has Rust, then this again" >&2; exit 1; }
+		echo "$@ is not built yet, or the sources are newer: run \`make build\` as a user who has Rust, then this again" >&2; exit 1; }
 	@$(MAKE) --no-print-directory setup build
 
 # A binary from a plain `cargo build --release` lacks the query engine, as the list of its sources shows.
@@ -64,21 +67,22 @@ $(RELEASE): Cargo.toml Cargo.lock $(wildcard query/Cargo.*) $(wildcard console/d
 
 ## make install    put the release into PREFIX/bin (/usr/local), and build it first if need be
 PREFIX ?= /usr/local
-BIN := $(DESTDIR)$(PREFIX)/bin
+BIN := $(DESTDIR)$(patsubst ~/%,$(HOME)/%,$(PREFIX))/bin
 install: writable $(RELEASE)
-	install -s -m 755 $(RELEASE) $(BIN)/muster
+	install -s -m 755 $(RELEASE) "$(BIN)/muster"
 	@echo "installed $(BIN)/muster"
 
 writable:
-	@install -d $(BIN) 2>/dev/null && [ -w $(BIN) ] || { \
+	@(umask 022 && mkdir -p "$(BIN)" 2>/dev/null) && [ -w "$(BIN)" ] || { \
 		echo "cannot write to $(BIN): run \`make build\`, then \`sudo make install\`; or \`make install PREFIX=$$HOME/.local\`" >&2; exit 1; }
 
 ## make uninstall  remove it again (the same PREFIX); data directories stay
 uninstall:
-	rm -f $(BIN)/muster
+	rm -f "$(BIN)/muster"
 
 ## make package    pack the release, or BINARY=FILE, as a .deb, a tarball and an OCI archive in target/packages
-package: setup $(if $(BINARY),,build)
+package: setup
+	@$(if $(BINARY),,$(MAKE) --no-print-directory build)
 	scripts/package $(or $(BINARY),$(RELEASE)) $(TARGET_DIR)/packages
 
 ## make sql        add an unoptimized query engine to the builds of `make run` and `make test`
