@@ -1,4 +1,4 @@
-//! `cargo xtask test-all`: runs every suite that CI leaves out, one after the other.
+//! `cargo xtask test-all`: runs every suite that CI leaves out, one after the other, with the release build.
 //!
 //! That takes long, so each result is written down at once. The next run repeats only the suites and tests that have not
 //! passed, until all have. The table says at which commit each suite was last run.
@@ -23,14 +23,13 @@ struct Suite {
     has_full_form: bool,
 }
 
-/// Those that share the build of `make test` come first.
 const SUITES: &[Suite] = &[
     Suite { name: "sql", has_full_form: false },
     Suite { name: "long", has_full_form: false },
     Suite { name: "vms", has_full_form: false },
     Suite { name: "interop", has_full_form: false },
     Suite { name: "apache-kafka", has_full_form: false },
-    Suite { name: "plants", has_full_form: false },
+    Suite { name: "plants", has_full_form: true },
     Suite { name: "sim", has_full_form: true },
     Suite { name: "fuzz", has_full_form: true },
     Suite { name: "soak", has_full_form: true },
@@ -125,7 +124,7 @@ impl Suite {
     fn command(&self, root: &Path, folder: &Path, log: &Path, is_full: bool) -> anyhow::Result<Command> {
         let output = File::create(log).with_context(|| format!("cannot create {}", log.display()))?;
         let mut script = Command::new(root.join("scripts/suite"));
-        script.arg(self.name).env("FULL", if is_full { "1" } else { "" });
+        script.arg(self.name).env("OPTIMIZED", "1").env("FULL", if is_full { "1" } else { "" });
         script.env(passed::VARIABLE, self.passed_tests(folder));
         for name in crate::test::set_by_cargo_run(std::env::vars_os().map(|(name, _)| name)) {
             script.env_remove(name);
@@ -296,7 +295,7 @@ mod tests {
         assert_eq!(due(results(&[true]), &Options { only: vec![all[0].into()], ..PLAIN }), all[..1]);
         let complete = || results(&[true; SUITES.len()]);
         assert_eq!(due(complete(), &PLAIN), all);
-        let shortened = ["sim", "fuzz", "soak", "scale"];
+        let shortened = ["plants", "sim", "fuzz", "soak", "scale"];
         assert_eq!(due(complete(), &Options { full: true, ..PLAIN }), shortened);
     }
 

@@ -12,12 +12,7 @@ use anyhow::{Context, ensure};
 pub fn muster_binary() -> anyhow::Result<PathBuf> {
     let path = match std::env::var_os("MUSTER_BIN") {
         Some(path) => PathBuf::from(path),
-        None => {
-            let test = std::env::current_exe().context("where does this test run from?")?;
-            // TARGET/PROFILE/deps/test-HASH -> TARGET/PROFILE/muster
-            let profile = test.ancestors().nth(2).context("the test stands in no target folder")?;
-            profile.join("muster")
-        }
+        None => binary_beside_test()?,
     };
     ensure!(
         path.is_file(),
@@ -25,6 +20,16 @@ pub fn muster_binary() -> anyhow::Result<PathBuf> {
         path.display()
     );
     Ok(path)
+}
+
+/// The binary that Cargo put beside the running test. Unlike the release, it is linked dynamically.
+///
+/// # Errors
+/// If the test does not run from Cargo's target folder.
+pub fn binary_beside_test() -> anyhow::Result<PathBuf> {
+    let test = std::env::current_exe().context("where does this test run from?")?;
+    // TARGET/PROFILE/deps/test-HASH -> TARGET/PROFILE/muster
+    Ok(test.ancestors().nth(2).context("the test stands in no target folder")?.join("muster"))
 }
 
 /// Puts a copy of the binary under test at `to`, ready to be run.

@@ -45,7 +45,7 @@ pub struct Node {
     pub environment: Vec<(String, String)>,
     /// Added to its command line.
     pub arguments: Vec<String>,
-    /// What it runs instead of the binary under test: a released one.
+    /// What it runs instead of the binary under test, such as a released one.
     pub program: Option<PathBuf>,
     logs: PathBuf,
     process: Option<Process>,

@@ -28,8 +28,6 @@ const TOPIC_PARTITIONS: usize = 1_000;
 const SAMPLE: usize = 30;
 /// What making or starting groups left to be done is not what they cost.
 const SETTLE: Duration = Duration::from_secs(30);
-/// Measured for this long, each time.
-const WINDOW: Duration = Duration::from_secs(30);
 /// Between two looks at something that costs the nodes something.
 const LOOK: Duration = Duration::from_millis(250);
 const RARE_LOOK: Duration = Duration::from_secs(2);
@@ -58,7 +56,7 @@ pub fn run(options: &Options, figures: &mut Figures) {
     in_folder("soak-groups", figures, |folder, figures| {
         let cluster = Cluster::start(folder, 3)?;
         wait_sparing(PATIENCE, LOOK, "the cluster can lose a node", || ensure_whole(&cluster.nodes[0]))?;
-        let mut scene = Scene::of(cluster, options.partitions.unwrap_or(PARTITIONS), figures);
+        let mut scene = Scene::of(cluster, options, figures);
         scene.are_made()?;
         scene.produces("they are made")?;
         scene.are_idle("idle", IDLE_CPU_PERCENT_MAX)?;
@@ -74,18 +72,27 @@ struct Scene<'a> {
     cluster: Cluster,
     figures: &'a mut Figures,
     partitions: usize,
+    rest: Duration,
     /// Name and partitions of each topic.
     topics: Vec<(String, usize)>,
     /// What was produced so far to every partition of the sample.
     values: Vec<String>,
 }
 
-impl Scene<'_> {
-    fn of(cluster: Cluster, partitions: usize, figures: &mut Figures) -> Scene<'_> {
+impl<'a> Scene<'a> {
+    fn of(cluster: Cluster, options: &Options, figures: &'a mut Figures) -> Scene<'a> {
+        let partitions = options.partitions.unwrap_or(PARTITIONS);
         let starts = (0..partitions).step_by(TOPIC_PARTITIONS).enumerate();
         let topic =
             |(number, first): (usize, usize)| (format!("groups-{number}"), TOPIC_PARTITIONS.min(partitions - first));
-        Scene { cluster, figures, partitions, topics: starts.map(topic).collect(), values: Vec::new() }
+        Scene {
+            cluster,
+            figures,
+            partitions,
+            rest: options.rest,
+            topics: starts.map(topic).collect(),
+            values: Vec::new(),
+        }
     }
 
     fn time(&mut self, what: &str, took: Duration, limit: Limit) {
@@ -110,7 +117,7 @@ impl Scene<'_> {
     /// What they cost when nobody uses them.
     fn are_idle(&mut self, when: &str, cpu_percent_max: f64) -> anyhow::Result<()> {
         let_pass(&mut self.cluster, SETTLE)?;
-        let (cpu, resident) = cost(&mut self.cluster, WINDOW)?;
+        let (cpu, resident) = cost(&mut self.cluster, self.rest)?;
         self.number(&format!("{when}, CPU of a node, of one core"), &cpu, "%", Some(cpu_percent_max));
         self.number(&format!("{when}, resident memory of a node"), &resident, " MiB", Some(RESIDENT_MIB_MAX));
         Ok(())

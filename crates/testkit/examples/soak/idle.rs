@@ -16,8 +16,6 @@ use crate::options::Options;
 const TOPIC: &str = "idle";
 /// So many, unless another number is asked for.
 pub const PARTITIONS: usize = 1_000;
-/// Measured for this long, each time.
-const WINDOW: Duration = Duration::from_secs(30);
 const CPU_PERCENT_MAX: f64 = 3.0;
 const RESIDENT_MIB_MAX: f64 = 300.0;
 /// From a node's return until its leaders are back.
@@ -36,11 +34,12 @@ const LOOK: Duration = Duration::from_millis(250);
 pub fn run(options: &Options, figures: &mut Figures) {
     in_folder("soak-idle", figures, |folder, figures| {
         let mut cluster = Cluster::start(folder, 3)?;
-        idle(&mut cluster, options.partitions.unwrap_or(PARTITIONS), figures)
+        idle(&mut cluster, options, figures)
     });
 }
 
-fn idle(cluster: &mut Cluster, partitions: usize, figures: &mut Figures) -> anyhow::Result<()> {
+fn idle(cluster: &mut Cluster, options: &Options, figures: &mut Figures) -> anyhow::Result<()> {
+    let partitions = options.partitions.unwrap_or(PARTITIONS);
     let start = Instant::now();
     let topic = json!({ "name": TOPIC, "partitions": partitions, "replication_factor": 3 });
     cluster.nodes[0].api().post("/v1/topics", &topic)?.ok()?;
@@ -48,7 +47,7 @@ fn idle(cluster: &mut Cluster, partitions: usize, figures: &mut Figures) -> anyh
     figures.times(&format!("{partitions} partitions are made and led"), vec![made], Limit::default());
     // What their making left to be done is not what they cost.
     let_pass(cluster, Duration::from_secs(10))?;
-    let (cpu, resident) = cost(cluster, WINDOW)?;
+    let (cpu, resident) = cost(cluster, options.rest)?;
     figures.number(
         &format!("{partitions} idle partitions: CPU of a node, of one core"),
         &cpu,

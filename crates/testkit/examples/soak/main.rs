@@ -29,6 +29,7 @@ mod steady;
 mod storage;
 
 use std::process::ExitCode;
+use std::time::Instant;
 
 use testkit::muster_binary;
 
@@ -78,8 +79,10 @@ fn soak() -> anyhow::Result<bool> {
     for (name, says, run) in SCENARIOS {
         if options.wants(name) {
             eprintln!("== {name}: {says}");
+            let began = Instant::now();
             // The others go on: what one finds does not depend on another.
             run(&options, &mut figures);
+            eprintln!("   {name} took {} s", began.elapsed().as_secs());
         }
     }
     Ok(figures.show())

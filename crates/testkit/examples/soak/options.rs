@@ -1,6 +1,7 @@
 //! What the command line asks for.
 
 use std::str::FromStr;
+use std::time::Duration;
 
 use anyhow::{Context, bail};
 
@@ -20,6 +21,8 @@ pub struct Options {
     pub partitions: Option<usize>,
     pub fill_mib: usize,
     pub starve_minutes: f64,
+    /// How long each state of rest is measured.
+    pub rest: Duration,
     pub burners: usize,
     pub vms: bool,
 }
@@ -38,6 +41,7 @@ impl Options {
             partitions: None,
             fill_mib: 200,
             starve_minutes: 5.0,
+            rest: Duration::from_secs(30),
             burners: 0,
             vms: true,
         };
@@ -57,6 +61,7 @@ impl Options {
                 "--partitions" => options.partitions = Some(number(&argument, arguments.next())?),
                 "--fill-mib" => options.fill_mib = number(&argument, arguments.next())?,
                 "--starve-minutes" => options.starve_minutes = number(&argument, arguments.next())?,
+                "--rest-seconds" => options.rest = Duration::from_secs(number(&argument, arguments.next())?),
                 "--burners" => options.burners = number(&argument, arguments.next())?,
                 "--no-vms" => options.vms = false,
                 name if known.iter().any(|(known, _)| *known == name) => options.scenarios.push(argument),
@@ -92,6 +97,7 @@ fn help(options: &Options, known: &[(&str, &str)]) {
         ("", groups::PARTITIONS as f64, "... and of several topics (groups, wide)"),
         ("--fill-mib", options.fill_mib as f64, "of values that a node is behind (snapshot, resume)"),
         ("--starve-minutes", options.starve_minutes, "without a core to spare (starved)"),
+        ("--rest-seconds", options.rest.as_secs_f64(), "that each state of rest is measured (idle, groups, snapshot)"),
         ("--burners", options.burners as f64, "processes that only take CPU time (starved)"),
     ] {
         println!("  {option:16} {default:5} {says}");

@@ -22,8 +22,6 @@ use crate::options::Options;
 
 /// The store takes 256 MiB, and the load's own keys and each key's overhead (some 26 MiB) lie beside the data set.
 const FILL_MIB_MAX: usize = 220;
-/// How long the cluster is looked at before anything happens.
-const QUIET: Duration = Duration::from_secs(30);
 /// So many entries of `__meta` lie between what the node has and the others' checkpoints. They keep 1,000 behind one.
 const FAR_BEHIND: u64 = 3_000;
 /// Until the others' logs do not reach back: some 30,000 puts, behind a checkpoint that each of them writes.
@@ -47,7 +45,7 @@ const PUT_MAX: Duration = Duration::from_secs(2);
 pub fn run(options: &Options, figures: &mut Figures) {
     in_folder("soak-snapshot", figures, |folder, figures| {
         let mut cluster = prepared(folder, options.fill_mib)?;
-        behind(&mut cluster, &DataSet::of_mib(options.fill_mib), figures)
+        behind(&mut cluster, &DataSet::of_mib(options.fill_mib), options.rest, figures)
     });
 }
 
@@ -65,7 +63,7 @@ fn prepared(folder: &Folder, mib: usize) -> anyhow::Result<Cluster> {
     Ok(cluster)
 }
 
-fn behind(cluster: &mut Cluster, data: &DataSet, figures: &mut Figures) -> anyhow::Result<()> {
+fn behind(cluster: &mut Cluster, data: &DataSet, rest: Duration, figures: &mut Figures) -> anyhow::Result<()> {
     let at = bystander(cluster)?;
     let others = [(at + 1) % 3, (at + 2) % 3];
     let load = {
@@ -74,7 +72,7 @@ fn behind(cluster: &mut Cluster, data: &DataSet, figures: &mut Figures) -> anyho
     };
     let mut scene = Scene { cluster: &mut *cluster, figures: &mut *figures, at, others, windows: Vec::new() };
     let before = scene.cluster.nodes[others[0]].terms()?;
-    scene.quiet()?;
+    scene.quiet(rest)?;
     scene.comes_back(data)?;
     scene.is_killed_on_the_way()?;
     let risen = risen(&before, &scene.cluster.nodes[others[0]].terms()?);
@@ -185,9 +183,9 @@ impl Scene<'_> {
     }
 
     /// All are there, and there is hardly any data: what the machine does by itself.
-    fn quiet(&mut self) -> anyhow::Result<()> {
+    fn quiet(&mut self, rest: Duration) -> anyhow::Result<()> {
         let from = Moment::now(self.cluster)?;
-        let_pass(self.cluster, QUIET)?;
+        let_pass(self.cluster, rest)?;
         let to = Moment::now(self.cluster)?;
         self.window("quiet", &from, &to, false);
         Ok(())

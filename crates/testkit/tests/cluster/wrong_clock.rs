@@ -1,7 +1,7 @@
 //! One node of three has a clock that is more than a year ahead.
 
 use anyhow::ensure;
-use testkit::{Cluster, Folder, Shell, Start, wait_until};
+use testkit::{Cluster, Folder, Shell, Start, binary_beside_test, wait_until};
 
 use crate::support::{PATIENCE, wait_voters};
 
@@ -14,6 +14,8 @@ fn a_clock_that_is_ahead_expires_nothing_and_is_named() {
         let shell = Shell::new(folder, node).with(&format!("KAFKA={}", node.kafka));
         let library = shell.run("faketime -m now printenv LD_PRELOAD")?;
         node.stop()?;
+        // A static program ignores LD_PRELOAD.
+        node.program = Some(binary_beside_test()?);
         for (name, value) in [
             ("LD_PRELOAD", library.trim()),
             ("FAKETIME", "+400d"),
