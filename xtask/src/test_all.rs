@@ -26,7 +26,7 @@ struct Suite {
 const SUITES: &[Suite] = &[
     Suite { name: "sql", has_full_form: false },
     Suite { name: "long", has_full_form: false },
-    Suite { name: "vms", has_full_form: false },
+    Suite { name: "vms", has_full_form: true },
     Suite { name: "interop", has_full_form: false },
     Suite { name: "apache-kafka", has_full_form: false },
     Suite { name: "plants", has_full_form: true },
@@ -295,7 +295,7 @@ mod tests {
         assert_eq!(due(results(&[true]), &Options { only: vec![all[0].into()], ..PLAIN }), all[..1]);
         let complete = || results(&[true; SUITES.len()]);
         assert_eq!(due(complete(), &PLAIN), all);
-        let shortened = ["plants", "sim", "fuzz", "soak", "scale"];
+        let shortened = ["vms", "plants", "sim", "fuzz", "soak", "scale"];
         assert_eq!(due(complete(), &Options { full: true, ..PLAIN }), shortened);
     }
 

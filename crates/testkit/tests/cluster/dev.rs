@@ -66,7 +66,9 @@ fn the_demo_greets_shows_the_status_and_stays_until_ctrl_c() {
             ensure!(has_ended || said.contains("Ctrl-C stops it"), "it said so far:\n{said}");
             Ok(said)
         })?;
-        let has_engine = muster_binary()?.with_file_name("muster-query").exists();
+        // A binary in MUSTER_BIN is a release, which contains the engine.
+        let has_engine =
+            std::env::var_os("MUSTER_BIN").is_some() || muster_binary()?.with_file_name("muster-query").exists();
         let parts = [
             "hello from ",
             "during the update: 0 of",

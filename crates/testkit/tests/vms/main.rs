@@ -17,6 +17,7 @@ mod kernels;
 mod moves;
 mod network;
 mod programs;
+mod repeats;
 mod replicated;
 mod roles;
 mod rounds;

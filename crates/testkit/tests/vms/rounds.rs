@@ -7,7 +7,6 @@ use testkit::{Cluster, Cuts, Node, Signal, Start, VmProcess, wait_until};
 
 use crate::witness::{PATIENCE, Witness, console_ticks, ensure_none_is_stale, scenario};
 
-const ROUNDS: usize = 30;
 const VMS: [&str; 3] = ["a", "b", "c"];
 
 #[derive(Clone, Copy, Debug)]
@@ -37,7 +36,7 @@ const FAULTS: [Fault; 7] = [
 #[test]
 #[ignore = "part of the vms suite"]
 fn no_vm_writes_under_a_stale_epoch() -> anyhow::Result<()> {
-    let rounds = std::env::var("MUSTER_ROUNDS").map_or(Ok(ROUNDS), |text| text.parse()).context("MUSTER_ROUNDS")?;
+    let rounds = crate::repeats::rounds(FAULTS.len(), 30)?;
     scenario("rounds", |folder, witness| {
         let (mut cluster, cuts) = (Cluster::start(folder, 3)?, Cuts::none()?);
         VMS.iter().try_for_each(|vm| witness.create_vm(&cluster.nodes[0], vm, &[]))?;

@@ -20,12 +20,12 @@ fn until_asleep(shell: &Shell) -> Result<()> {
     shell.soon_says("muster vm list", "no VMs")
 }
 
-/// `SLEEP_CYCLES=50` gives the figure of docs/performance.md.
+/// `MUSTER_ROUNDS=50` gives the figure of docs/performance.md.
 #[test]
 #[ignore = "part of the vms suite"]
 fn no_request_fails_and_no_record_is_skipped_while_leaders_die() -> Result<()> {
     isolated("sleep-cycles", |folder| {
-        let cycles = std::env::var("SLEEP_CYCLES").map_or(Ok(5), |count| count.parse())?;
+        let cycles = crate::repeats::rounds(2, 5)?;
         let mut cluster = Cluster::prepare(folder, 3)?;
         for (number, node) in cluster.nodes.iter_mut().enumerate() {
             node.arguments.push(format!("--http-listen=127.0.0.1:808{number}"));

@@ -13,7 +13,6 @@ use testkit::{Cluster, Folder, Node, Shell, Start, builds, free_port, wait_until
 use crate::disks::LIMIT;
 use crate::witness::{PATIENCE, isolated};
 
-const ROUNDS: usize = 6;
 /// The host name under which every node's entrance serves the shop.
 const SHOP: &str = "shop.test";
 /// Given to the loopback device of the test's own network, because guests cannot reach 127.0.0.1.
@@ -97,11 +96,10 @@ fn postgresql_moves_on_a_replicated_volume() -> Result<()> {
     isolated("pgbench-replicated", |folder| move_under_pgbench(folder, 3))
 }
 
-/// Moves the database from node to node, `MUSTER_ROUNDS` times. One pgbench uses the app's name, so its connections move along. The
+/// Moves the database from node to node. One pgbench uses the app's name, so its connections move along. The
 /// other uses the published port, so the first host relays its connections to all later ones.
 fn move_under_pgbench(folder: &Folder, replicas: usize) -> Result<()> {
-    let rounds = std::env::var("MUSTER_ROUNDS").map_or(Ok(ROUNDS), |text| text.parse()).context("MUSTER_ROUNDS")?;
-    ensure!(rounds > 0, "MUSTER_ROUNDS is 0");
+    let rounds = crate::repeats::rounds(3, 6)?;
     let cluster = Cluster::start(folder, 3)?;
     let node = &cluster.nodes[0];
     let shell = user_shell(folder, node)?;

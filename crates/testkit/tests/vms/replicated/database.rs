@@ -8,7 +8,6 @@ use testkit::{Cluster, Cuts, Shell, Signal, Start, VmProcess, builds, wait_until
 
 use crate::witness::{PATIENCE, isolated};
 
-const ROUNDS: usize = 6;
 const CLIENTS: &str = r#"BIN=/usr/lib/postgresql/15/bin; psql() { muster exec db -- $BIN/psql -U postgres "$@"; }"#;
 /// Each commit that is confirmed is noted outside of the guest.
 const WITNESS: &str = r#"exec $MUSTER_BIN exec db -- sh -c "seq 99999 | sed 's/.*/insert into marks values ($ROUND, &);/' |
@@ -25,7 +24,7 @@ enum Fault {
 #[test]
 #[ignore = "part of the vms suite"]
 fn postgresql_keeps_every_confirmed_commit() -> Result<()> {
-    let rounds = std::env::var("MUSTER_ROUNDS").map_or(Ok(ROUNDS), |text| text.parse()).context("MUSTER_ROUNDS")?;
+    let rounds = crate::repeats::rounds(3, 6)?;
     isolated("postgresql", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         let cuts = Cuts::none()?;
