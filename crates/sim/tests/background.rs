@@ -157,7 +157,7 @@ fn background_work_survives_faults() {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the sim suite"]
 fn background_work_survives_every_fault_and_every_command_is_used() {
     let busy = SimConfig { seconds: 15, clients: None, transactions: true, compaction: true, ..config(51_000) };
     let mut stats = check(&busy, 30);

@@ -10,7 +10,7 @@ fn config(seed: u64) -> SimConfig {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the sim suite"]
 fn the_last_record_of_each_key_survives_every_fault() {
     let mut stats = Stats::default();
     for (nodes, seeds) in [(3, 40), (1, 5), (5, 5)] {
@@ -24,7 +24,7 @@ fn the_last_record_of_each_key_survives_every_fault() {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the sim suite"]
 fn compaction_resumes_once_the_clocks_of_two_nodes_are_set() {
     let cfg = SimConfig { nodes: 2, faults: FaultSet([Fault::WallJump, Fault::Crash].into()), ..config(1) };
     let stats = check(&cfg, 8);

@@ -9,7 +9,7 @@ fn config(seed: u64) -> SimConfig {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the sim suite"]
 fn nothing_acknowledged_is_lost() {
     let stats = check(&config(70_000), 40);
     assert!(stats.records_acknowledged > 1_000 && stats.elections > 20, "hardly any load or fault:\n{stats}");
@@ -18,14 +18,14 @@ fn nothing_acknowledged_is_lost() {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the sim suite"]
 fn transactions_span_engines() {
     let stats = check(&SimConfig { transactions: true, clients: Some(1), ..config(73_000) }, 10);
     assert!(stats.applications.get("offsets in transactions") >= Some(&30), "hardly any transaction:\n{stats}");
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the sim suite"]
 fn partitions_are_compacted_and_moved() {
     let cfg = SimConfig { nodes: 5, compaction: true, reassignments: true, clients: Some(1), ..config(74_000) };
     let stats = check(&cfg, 6);

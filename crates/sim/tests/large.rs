@@ -11,7 +11,7 @@ fn thirty_nodes_form_idle_cheaply_and_recover() {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the sim suite"]
 fn a_full_mesh_of_thirty_nodes_collapses() {
     let hunt = hunt(&SimConfig::with_mistake(Mistake::Code(Plant::FullMeshAtAnySize), 1), 1, 1);
     assert!(hunt.has_succeeded(), "{hunt}");
@@ -31,7 +31,7 @@ fn a_few_clusters_of_twelve_survive_every_fault() {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the sim suite"]
 fn many_clusters_of_twelve_survive_every_fault() {
     survives_every_fault(3, 60);
 }

@@ -5,7 +5,7 @@ use sim::{SimConfig, replay_command, run};
 use crate::sweeps::check;
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the sim suite"]
 fn a_lock_has_one_holder_whatever_happens() {
     let cfg = SimConfig { seconds: 10, locks: true, ..SimConfig::new(30_000) };
     let mut stats = check(&cfg, 60);

@@ -5,7 +5,7 @@ use sim::{Fault, SimConfig};
 use crate::sweeps::check;
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the sim suite"]
 fn moves_lose_nothing_and_come_to_an_end() {
     let every_fault =
         SimConfig { nodes: 5, seconds: 12, reassignments: true, clients: Some(2), ..SimConfig::new(50_000) };

@@ -50,7 +50,7 @@ fn comes_back(Forgotten { config, disk, refused_by }: Forgotten) -> Result<(), S
 const FAULTS: &str = "all";
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the sim suite"]
 fn a_survivor_becomes_the_cluster_and_others_join_it() {
     let stats = check(3, 1, 40, FAULTS);
     assert!(stats.records_acknowledged > 500 && stats.elections > 40, "hardly any load afterwards:\n{stats}");

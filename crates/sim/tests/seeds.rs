@@ -38,7 +38,7 @@ fn a_few_seeds_of_every_workload_break_no_invariant() {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the sim suite"]
 fn five_hundred_seeds_with_every_fault_break_no_invariant() {
     let cfg = SimConfig { seconds: 8, ..SimConfig::new(1) };
     let sweep = sweep(&cfg, 500, cores(), false);
@@ -64,7 +64,7 @@ fn five_hundred_seeds_with_every_fault_break_no_invariant() {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the sim suite"]
 fn flipped_bits_are_repaired_or_stop_their_node() {
     // Among other faults, a cluster can seldom spare a node, so few bits flip.
     let (mut repaired, mut retired, mut undone) = (false, false, false);
@@ -96,7 +96,7 @@ fn clusters_of_every_size_survive_every_fault() {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the sim suite"]
 fn reads_that_share_what_is_asked_of_the_leader_see_every_write() {
     // Two clients of a node, as elsewhere, never have to share: two reads may be under way.
     let cfg = SimConfig { seconds: 6, clients: Some(24), ..SimConfig::new(2_000) };
@@ -104,7 +104,7 @@ fn reads_that_share_what_is_asked_of_the_leader_see_every_write() {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the sim suite"]
 fn successors_take_over_whatever_else_happens() {
     for nodes in [3, 4, 5] {
         let faults = FaultSet([Fault::Replace, Fault::Crash, Fault::Partition].into());
@@ -116,7 +116,7 @@ fn successors_take_over_whatever_else_happens() {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the sim suite"]
 fn whoever_goes_already_gets_a_successor_and_another_one_when_that_goes_too() {
     let faults = FaultSet([Fault::Replace, Fault::Leave, Fault::Drain].into());
     let cfg = SimConfig { seconds: 6, faults, ..SimConfig::new(4_000) };
@@ -127,7 +127,7 @@ fn whoever_goes_already_gets_a_successor_and_another_one_when_that_goes_too() {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the sim suite"]
 fn a_healthy_cluster_forms_in_one_election_and_needs_no_other() {
     let cfg = SimConfig { seconds: 12, faults: FaultSet::none(), ..SimConfig::new(5_000) };
     let sweep = sweep(&cfg, 20, cores(), false);
@@ -151,7 +151,7 @@ fn a_healthy_cluster_forms_in_one_election_and_needs_no_other() {
 
 /// Requests without a pause, from every node: that a group elects a second time, or a term grows, fails the run itself.
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the sim suite"]
 fn ten_minutes_of_load_need_no_election() {
     let cfg = SimConfig { seconds: 600, faults: FaultSet::none(), ..SimConfig::new(6_000) };
     let sweep = sweep(&cfg, 1, 1, false);

@@ -9,7 +9,7 @@ fn config(seed: u64) -> SimConfig {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the sim suite"]
 fn transactions_and_groups_survive_every_fault() {
     let mut stats = check(&config(40_000), 40);
     for nodes in [1, 5] {

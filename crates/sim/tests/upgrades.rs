@@ -16,7 +16,7 @@ fn check(faults: &[Fault], seeds: u64, seconds: u64) -> sim::Stats {
 }
 
 #[test]
-#[ignore = "part of the long suite"]
+#[ignore = "part of the sim suite"]
 fn a_rolling_upgrade_ends_with_the_new_version_whatever_else_happens() {
     let reached = |stats: &sim::Stats, mark: Mark| stats.marks.get(&mark).copied().unwrap_or(0);
     let quiet = check(&[Fault::Upgrade], 40, 10);

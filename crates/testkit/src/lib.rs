@@ -26,6 +26,7 @@ mod node;
 mod ports;
 mod process;
 pub mod raw_kafka;
+mod repeats;
 mod saved;
 mod scratch;
 pub mod seaweedfs;
@@ -53,6 +54,7 @@ pub use network::{Cuts, enter_own_network, in_own_network, rerun_in_own_network}
 pub use node::{Node, Start};
 pub use ports::{free_port, tcp_is_closed};
 pub use process::{Finished, Process, Signal, run};
+pub use repeats::{is_full, rounds};
 pub use saved::save_in_every_way;
 pub use scratch::keep_scratch_in_memory;
 pub use shell::Shell;

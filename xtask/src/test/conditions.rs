@@ -17,6 +17,8 @@ pub enum Suite {
     Vms,
     /// Those of `make test WHAT=interop`
     Interop,
+    /// Those of `make test WHAT=sim`, which runs them optimized
+    Sim,
     /// Those of `make test WHAT=sql`, with TEST_LONG=1
     Sql,
     /// Those of `make test WHAT=scale`, which need an optimized binary in MUSTER_BIN
@@ -40,10 +42,11 @@ pub enum Condition {
     DockerCompose,
 }
 
-const REASONS: [(Condition, &str); 11] = [
+const REASONS: [(Condition, &str); 12] = [
     (Condition::Suite(Suite::Long), "part of the long suite"),
     (Condition::Suite(Suite::Vms), "part of the vms suite"),
     (Condition::Suite(Suite::Interop), "part of the interop suite"),
+    (Condition::Suite(Suite::Sim), "part of the sim suite"),
     (Condition::Suite(Suite::Scale), "part of the scale suite"),
     (Condition::Suite(Suite::Hosts), "part of the hosts suite"),
     (Condition::IdleMachine, "needs an idle machine"),

@@ -61,6 +61,7 @@ fn definitions(root: &Path, sources: &BTreeMap<String, Source>) -> anyhow::Resul
     let mut all = BTreeSet::new();
     for source in sources.values().filter(|source| source.path.starts_with("crates/") && source.krate() != "sim") {
         all.extend(types(source));
+        all.extend(variants_of_macros(source));
         if source.code.contains("SERVICE") {
             all.extend(services(source, &std::fs::read_to_string(root.join(&source.path))?));
         }
@@ -86,6 +87,14 @@ fn types(source: &Source) -> Vec<Definition> {
     };
     let starts = ["struct", "enum"].into_iter().flat_map(|keyword| source.find_word(keyword));
     starts.filter(|at| !source.is_test(*at)).filter_map(definition_at).collect()
+}
+
+/// A macro that numbers variants takes them as `Name = 1 "text"`. Those of one file count as one definition.
+fn variants_of_macros(source: &Source) -> Option<Definition> {
+    let words = source.code.split_whitespace().tuple_windows();
+    let variants = words.filter(|(_, sign, number)| *sign == "=" && number.parse::<u32>().is_ok());
+    let variants = variants.map(|(name, _, number)| format!("{number} {name}"));
+    source.code.contains("#[n($").then(|| std::iter::once("macro".to_owned()).chain(variants).collect())
 }
 
 /// The numbered members of the struct, enum or variant with which `code` begins, such as `2 port: u16`.
@@ -145,15 +154,18 @@ mod tests {
         pub struct Usage { #[n(0)] pub used: u64, #[n(1)] #[cbor(default)] pub(crate) free: BTreeMap<base::Id, u64> }
         enum Call { #[n(0)] Stop, #[n(1)] Send { #[cbor(n(0), with = "bytes")] data: Vec<u8> }, #[n(2)] Ask(#[n(0)] u8) }
         struct Plain { field: u8 }
+        macro_rules! codes { ($($name:ident = $number:literal $text:literal),*) => { enum Code { $(#[n($number)] $name),* } } }
+        codes! { Internal = 0 "internal", NotFound = 2 "not_found" }
     "#;
     const ITS_LIST: &str = "\
         Call | 0 Stop | 1 Send | 1.0 data: Vec<u8> | 2 Ask | 2.0 u8\n\
         Usage | 0 used: u64 | 1 free: BTreeMap<Id, u64>\n\
+        macro | 0 Internal | 2 NotFound\n\
         service | \"usage.files\"";
 
     fn read(text: &str) -> BTreeSet<Definition> {
         let source = Source::parse("crates/x/src/lib.rs", text, false);
-        types(&source).into_iter().chain(services(&source, text)).collect()
+        types(&source).into_iter().chain(variants_of_macros(&source)).chain(services(&source, text)).collect()
     }
 
     #[test]
@@ -169,6 +181,7 @@ mod tests {
         assert_eq!(broken("base::Id", "Id"), "");
         assert_eq!(broken("#[n(0)] pub used", "#[n(2)] pub used"), "Usage");
         assert_eq!(broken("#[n(0)] u8", "#[n(0)] String"), "Call");
+        assert_eq!(broken("NotFound = 2", "NotFound = 1"), "macro");
         assert_eq!(broken("usage.files", "usage/files"), "service");
         assert_eq!(broken("enum Call", "enum Other"), "Call");
     }

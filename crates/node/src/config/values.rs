@@ -258,8 +258,12 @@ pub fn parse_listen(told: &str, text: &str) -> Result<SocketAddr, SettingError> 
         return Ok(address);
     }
     let (host, port) = Input { told, text }.name_and_port()?;
-    let found = resolve(host, port)
-        .map_err(|why| unusable(told, format!("cannot resolve {host} ({why}): check the name, add it to /etc/hosts, or write an address")))?;
+    let found = resolve(host, port).map_err(|why| {
+        unusable(
+            told,
+            format!("cannot resolve {host} ({why}): check the name, add it to /etc/hosts, or write an address"),
+        )
+    })?;
     // Only an address of this host can be bound.
     let address = choose(told, host, &found, |ip| UdpSocket::bind((ip, 0)).is_ok())?;
     if address.ip().is_loopback() && host != "localhost" {

@@ -17,7 +17,6 @@ mod kernels;
 mod moves;
 mod network;
 mod programs;
-mod repeats;
 mod replicated;
 mod roles;
 mod rounds;

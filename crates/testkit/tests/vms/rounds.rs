@@ -36,7 +36,7 @@ const FAULTS: [Fault; 7] = [
 #[test]
 #[ignore = "part of the vms suite"]
 fn no_vm_writes_under_a_stale_epoch() -> anyhow::Result<()> {
-    let rounds = crate::repeats::rounds(FAULTS.len(), 30)?;
+    let rounds = testkit::rounds(FAULTS.len(), 30)?;
     scenario("rounds", |folder, witness| {
         let (mut cluster, cuts) = (Cluster::start(folder, 3)?, Cuts::none()?);
         VMS.iter().try_for_each(|vm| witness.create_vm(&cluster.nodes[0], vm, &[]))?;

@@ -25,7 +25,7 @@ fn until_asleep(shell: &Shell) -> Result<()> {
 #[ignore = "part of the vms suite"]
 fn no_request_fails_and_no_record_is_skipped_while_leaders_die() -> Result<()> {
     isolated("sleep-cycles", |folder| {
-        let cycles = crate::repeats::rounds(2, 5)?;
+        let cycles = testkit::rounds(2, 5)?;
         let mut cluster = Cluster::prepare(folder, 3)?;
         for (number, node) in cluster.nodes.iter_mut().enumerate() {
             node.arguments.push(format!("--http-listen=127.0.0.1:808{number}"));

@@ -99,7 +99,7 @@ fn postgresql_moves_on_a_replicated_volume() -> Result<()> {
 /// Moves the database from node to node. One pgbench uses the app's name, so its connections move along. The
 /// other uses the published port, so the first host relays its connections to all later ones.
 fn move_under_pgbench(folder: &Folder, replicas: usize) -> Result<()> {
-    let rounds = crate::repeats::rounds(3, 6)?;
+    let rounds = testkit::rounds(3, 6)?;
     let cluster = Cluster::start(folder, 3)?;
     let node = &cluster.nodes[0];
     let shell = user_shell(folder, node)?;

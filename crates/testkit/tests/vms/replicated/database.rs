@@ -24,7 +24,7 @@ enum Fault {
 #[test]
 #[ignore = "part of the vms suite"]
 fn postgresql_keeps_every_confirmed_commit() -> Result<()> {
-    let rounds = crate::repeats::rounds(3, 6)?;
+    let rounds = testkit::rounds(3, 6)?;
     isolated("postgresql", |folder| {
         let mut cluster = Cluster::start(folder, 3)?;
         let cuts = Cuts::none()?;

@@ -6,7 +6,7 @@ use std::time::Instant;
 use anyhow::ensure;
 use testkit::{Cluster, Folder, Node, Shell, Start, Trickle, wait_until};
 
-use super::{background, is_long};
+use super::background;
 use crate::access::{create_user, enable};
 use crate::support::{PATIENCE, wait_tolerant, wait_voters};
 
@@ -44,7 +44,7 @@ fn a_node_renews_its_certificate() {
 fn nodes_renew_their_certificates_under_load() {
     Folder::scenario("tls-renewal", |folder| {
         // By its third certificate, a node's first one has expired.
-        let (lifetime, each) = if is_long() { (60, 5) } else { (16, 3) };
+        let (lifetime, each) = if testkit::is_full() { (60, 5) } else { (16, 3) };
         let mut cluster = Cluster::prepare(folder, 3)?;
         for node in &mut cluster.nodes {
             node.arguments = vec![format!("--tls-certificate-lifetime={lifetime}s")];
