@@ -12,7 +12,8 @@ import jsonschema
 import pytest
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
-SEEDS = range(40 if os.environ.get("TEST_LONG") else 1)
+LONG_SEEDS = 40 if os.environ.get("FULL") == "1" else 4
+SEEDS = range(LONG_SEEDS if os.environ.get("TEST_LONG") else 1)
 
 
 def evolve(cluster, topic, chance, kind, schema, changes, text_of, write):

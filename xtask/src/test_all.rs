@@ -24,7 +24,7 @@ struct Suite {
 }
 
 const SUITES: &[Suite] = &[
-    Suite { name: "sql", has_full_form: false },
+    Suite { name: "sql", has_full_form: true },
     Suite { name: "long", has_full_form: true },
     Suite { name: "vms", has_full_form: true },
     Suite { name: "interop", has_full_form: false },
@@ -295,7 +295,7 @@ mod tests {
         assert_eq!(due(results(&[true]), &Options { only: vec![all[0].into()], ..PLAIN }), all[..1]);
         let complete = || results(&[true; SUITES.len()]);
         assert_eq!(due(complete(), &PLAIN), all);
-        let shortened = ["long", "vms", "plants", "sim", "fuzz", "soak", "scale"];
+        let shortened = ["sql", "long", "vms", "plants", "sim", "fuzz", "soak", "scale"];
         assert_eq!(due(complete(), &Options { full: true, ..PLAIN }), shortened);
     }
 
@@ -315,7 +315,7 @@ mod tests {
         let read = Results::parse(&(std::fs::read_to_string(&file).unwrap() + "plants\ttr"));
         assert_eq!(read, results(&[true, false]));
         let table = read.table().split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(table.contains("sql passed 1.5 min abc long FAILED, shortened 1.5 min abc vms not run"), "{table}");
+        assert!(table.contains("sql passed, shortened 1.5 min abc long FAILED, shortened 1.5 min abc vms not run"), "{table}");
         assert!(table.ends_with("all 1 of 12 passed 3.0 min"), "{table}");
     }
 
