@@ -315,7 +315,10 @@ mod tests {
         let read = Results::parse(&(std::fs::read_to_string(&file).unwrap() + "plants\ttr"));
         assert_eq!(read, results(&[true, false]));
         let table = read.table().split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(table.contains("sql passed, shortened 1.5 min abc long FAILED, shortened 1.5 min abc vms not run"), "{table}");
+        assert!(
+            table.contains("sql passed, shortened 1.5 min abc long FAILED, shortened 1.5 min abc vms not run"),
+            "{table}"
+        );
         assert!(table.ends_with("all 1 of 12 passed 3.0 min"), "{table}");
     }
 
