@@ -82,7 +82,7 @@ pub struct Kafka {
 }
 
 impl Kafka {
-    /// Starts so many nodes at their full speed, and waits until they take topics. `more` overrides the usual settings.
+    /// Starts `nodes` brokers for a benchmark, and waits until a topic can be created. `more` overrides the usual settings.
     ///
     /// # Errors
     /// If the nodes do not take topics.

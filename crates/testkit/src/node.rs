@@ -45,7 +45,7 @@ pub struct Node {
     pub environment: Vec<(String, String)>,
     /// Added to its command line.
     pub arguments: Vec<String>,
-    /// What it runs instead of the binary under test, such as a released one.
+    /// The node runs this program instead of the binary under test, for example that of a release.
     pub program: Option<PathBuf>,
     logs: PathBuf,
     process: Option<Process>,
