@@ -1,4 +1,4 @@
-//! `cargo xtask test-all`: runs every suite that CI leaves out, one after the other, with the release build.
+//! `cargo xtask test-all`: runs every suite that CI leaves out, with the release build, in three [`Lane`]s.
 //!
 //! That takes long, so each result is written down at once. The next run repeats only the suites and tests that have not
 //! passed, until all have. The table says at which commit each suite was last run.
@@ -9,7 +9,7 @@ use std::io::ErrorKind;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, ExitStatus, Stdio};
-use std::sync::mpsc;
+use std::sync::{Mutex, mpsc};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
@@ -21,21 +21,33 @@ struct Suite {
     name: &'static str,
     /// Whether `FULL=1` gives it more seeds or rounds.
     has_full_form: bool,
+    lane: Lane,
+}
+
+/// The suites of a lane run one after the other.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Lane {
+    /// These have real processes, and often wait for them.
+    Foreground,
+    /// These only compute, and no delay changes their result. They run at the lowest priority, beside the foreground.
+    Background,
+    /// These measure, or are limited by time. They run when both other lanes have ended.
+    Alone,
 }
 
 const SUITES: &[Suite] = &[
-    Suite { name: "sql", has_full_form: true },
-    Suite { name: "long", has_full_form: true },
-    Suite { name: "vms", has_full_form: true },
-    Suite { name: "interop", has_full_form: false },
-    Suite { name: "apache-kafka", has_full_form: false },
-    Suite { name: "plants", has_full_form: true },
-    Suite { name: "sim", has_full_form: true },
-    Suite { name: "fuzz", has_full_form: true },
-    Suite { name: "soak", has_full_form: true },
-    Suite { name: "scale", has_full_form: true },
-    Suite { name: "packages", has_full_form: false },
-    Suite { name: "hosts", has_full_form: false },
+    Suite { name: "sql", has_full_form: true, lane: Lane::Foreground },
+    Suite { name: "interop", has_full_form: false, lane: Lane::Foreground },
+    Suite { name: "apache-kafka", has_full_form: true, lane: Lane::Foreground },
+    Suite { name: "packages", has_full_form: false, lane: Lane::Foreground },
+    Suite { name: "hosts", has_full_form: false, lane: Lane::Foreground },
+    Suite { name: "vms", has_full_form: true, lane: Lane::Foreground },
+    Suite { name: "plants", has_full_form: true, lane: Lane::Background },
+    Suite { name: "sim", has_full_form: true, lane: Lane::Background },
+    Suite { name: "long", has_full_form: true, lane: Lane::Alone },
+    Suite { name: "fuzz", has_full_form: true, lane: Lane::Alone },
+    Suite { name: "soak", has_full_form: true, lane: Lane::Alone },
+    Suite { name: "scale", has_full_form: true, lane: Lane::Alone },
 ];
 
 /// How many lines of a failed suite's log are shown.
@@ -82,30 +94,70 @@ pub fn run(root: &Path, options: &Options) -> anyhow::Result<ExitCode> {
     let mut results = Results::read(&file);
     let due = results.begin_run(options);
     results.save(&file)?;
-    for (number, suite) in due.iter().enumerate() {
-        let log = folder.join(format!("{}.log", suite.name));
-        println!("[{}/{}] make test WHAT={}, with its output in {}", number + 1, due.len(), suite.name, log.display());
-        if !results.is_unfinished(suite) {
-            suite.forget_tests(&folder)?;
-        }
-        let earlier = results.begin_suite(suite, options.full, commit(root));
+    let run = Run { root, folder: &folder, is_full: options.full, due: &due, file: Mutex::new(&file) };
+    std::thread::scope(|scope| {
+        let background = scope.spawn(|| run.lane(Lane::Background));
+        run.lane(Lane::Foreground)?;
+        background.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })?;
+    run.lane(Lane::Alone)?;
+    let results = Results::read(&file);
+    print!("\n{}", results.table());
+    let all_passed = due.iter().all(|suite| results.has_passed(suite, options.full));
+    Ok(if all_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// What the lanes share.
+struct Run<'a> {
+    root: &'a Path,
+    folder: &'a Path,
+    is_full: bool,
+    due: &'a [&'a Suite],
+    /// The file of the results.
+    file: Mutex<&'a Path>,
+}
+
+impl Run<'_> {
+    fn lane(&self, lane: Lane) -> anyhow::Result<()> {
+        let mut own = self.due.iter().enumerate().filter(|(_, suite)| suite.lane == lane);
+        own.try_for_each(|(at, suite)| self.suite(at + 1, suite))
+    }
+
+    fn suite(&self, number: usize, suite: &Suite) -> anyhow::Result<()> {
+        let log = self.folder.join(format!("{}.log", suite.name));
+        println!("[{number}/{}] make test WHAT={}, with its output in {}", self.due.len(), suite.name, log.display());
+        let earlier = self.change_results(|results| {
+            if !results.is_unfinished(suite) {
+                suite.forget_tests(self.folder)?;
+            }
+            Ok(results.begin_suite(suite, self.is_full, commit(self.root)))
+        })?;
         let began = Instant::now();
         let note = |has_passed| {
             let seconds = earlier.seconds + began.elapsed().as_secs();
-            Results::note(&file, suite, Outcome { has_passed, seconds, ..earlier.clone() })
+            self.change_results(|results| {
+                results.0.insert(suite.name.to_owned(), Outcome { has_passed, seconds, ..earlier.clone() });
+                Ok(())
+            })
         };
-        note(false)?;
-        let script = suite.command(root, &folder, &log, options.full)?;
-        let status = run_with_ticks(script, SAVE_INTERVAL, || note(false).map(drop))?;
-        results = note(status.success())?;
+        let script = suite.command(self.root, self.folder, &log, self.is_full)?;
+        let status = run_with_ticks(script, SAVE_INTERVAL, || note(false))?;
+        note(status.success())?;
         ensure!(status.signal().is_none(), "the suite {} was interrupted; `make test-all` continues there", suite.name);
         if !status.success() {
             println!("{}\nthe suite {} has failed; the others still run", end_of(&log), suite.name);
         }
+        Ok(())
     }
-    print!("\n{}", results.table());
-    let all_passed = due.iter().all(|suite| results.has_passed(suite, options.full));
-    Ok(if all_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+
+    /// Reads the file anew, because another lane or a run of other suites may have noted its results meanwhile.
+    fn change_results<T>(&self, change: impl FnOnce(&mut Results) -> anyhow::Result<T>) -> anyhow::Result<T> {
+        let file = self.file.lock().expect("no lane has panicked");
+        let mut results = Results::read(&file);
+        let value = change(&mut results)?;
+        results.save(&file)?;
+        Ok(value)
+    }
 }
 
 impl Suite {
@@ -123,7 +175,8 @@ impl Suite {
 
     fn command(&self, root: &Path, folder: &Path, log: &Path, is_full: bool) -> anyhow::Result<Command> {
         let output = File::create(log).with_context(|| format!("cannot create {}", log.display()))?;
-        let mut script = Command::new(root.join("scripts/suite"));
+        let mut script = Command::new("nice");
+        script.args(["-n", if self.lane == Lane::Background { "19" } else { "0" }]).arg(root.join("scripts/suite"));
         script.arg(self.name).env("OPTIMIZED", "1").env("FULL", if is_full { "1" } else { "" });
         script.env(passed::VARIABLE, self.passed_tests(folder));
         for name in crate::test::set_by_cargo_run(std::env::vars_os().map(|(name, _)| name)) {
@@ -195,14 +248,6 @@ impl Results {
             .with_context(|| format!("cannot write {}", file.display()))
     }
 
-    /// Changes one row of the file and returns all, because a run of other suites may have noted its results meanwhile.
-    fn note(file: &Path, suite: &Suite, outcome: Outcome) -> anyhow::Result<Results> {
-        let mut results = Results::read(file);
-        results.0.insert(suite.name.to_owned(), outcome);
-        results.save(file)?;
-        Ok(results)
-    }
-
     fn has_passed(&self, suite: &Suite, is_full: bool) -> bool {
         self.0.get(suite.name).is_some_and(|outcome| outcome.has_passed && !(is_full && outcome.is_shortened))
     }
@@ -233,6 +278,15 @@ impl Results {
         SUITES.iter().filter(is_due).collect()
     }
 
+    /// How long all took together.
+    fn elapsed_seconds(&self) -> u64 {
+        let of = |lane| {
+            let outcomes = SUITES.iter().filter(|suite| suite.lane == lane).filter_map(|suite| self.0.get(suite.name));
+            outcomes.map(|outcome| outcome.seconds).sum::<u64>()
+        };
+        of(Lane::Foreground).max(of(Lane::Background)) + of(Lane::Alone)
+    }
+
     fn table(&self) -> String {
         let row = |suite: &str, result: &str, time: &str, commit: &str| {
             format!("{suite:<20}{result:<20}{time:>9}  {commit}").trim_end().to_owned() + "\n"
@@ -245,18 +299,21 @@ impl Results {
                 Some(outcome) => {
                     let verdict = if outcome.has_passed { "passed" } else { "FAILED" };
                     let form = if outcome.is_shortened { ", shortened" } else { "" };
-                    row(suite.name, &format!("{verdict}{form}"), &minutes(outcome.seconds), &outcome.commit)
+                    let remark = if suite.lane == Lane::Background { "  (beside the suites above)" } else { "" };
+                    let commit = format!("{}{remark}", outcome.commit);
+                    row(suite.name, &format!("{verdict}{form}"), &minutes(outcome.seconds), &commit)
                 }
             };
         }
         let passed = SUITES.iter().filter(|suite| self.has_passed(suite, false)).count();
-        let seconds = self.0.values().map(|outcome| outcome.seconds).sum();
-        table + &row("all", &format!("{passed} of {} passed", SUITES.len()), &minutes(seconds), "")
+        table + &row("all", &format!("{passed} of {} passed", SUITES.len()), &minutes(self.elapsed_seconds()), "")
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     const PLAIN: Options = Options { only: Vec::new(), fresh: false, full: false };
@@ -295,7 +352,7 @@ mod tests {
         assert_eq!(due(results(&[true]), &Options { only: vec![all[0].into()], ..PLAIN }), all[..1]);
         let complete = || results(&[true; SUITES.len()]);
         assert_eq!(due(complete(), &PLAIN), all);
-        let shortened = ["sql", "long", "vms", "plants", "sim", "fuzz", "soak", "scale"];
+        let shortened = ["sql", "apache-kafka", "vms", "plants", "sim", "long", "fuzz", "soak", "scale"];
         assert_eq!(due(complete(), &Options { full: true, ..PLAIN }), shortened);
     }
 
@@ -316,10 +373,18 @@ mod tests {
         assert_eq!(read, results(&[true, false]));
         let table = read.table().split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(
-            table.contains("sql passed, shortened 1.5 min abc long FAILED, shortened 1.5 min abc vms not run"),
+            table.contains("sql passed, shortened 1.5 min abc interop FAILED 1.5 min abc apache-kafka not run"),
             "{table}"
         );
         assert!(table.ends_with("all 1 of 12 passed 3.0 min"), "{table}");
+    }
+
+    #[test]
+    fn the_background_adds_time_only_where_it_outlasts_the_foreground() {
+        let mut results = results(&[true; SUITES.len()]);
+        assert_eq!(results.elapsed_seconds(), (6 + 4) * 90);
+        results.0.get_mut("sim").unwrap().seconds = 1_000;
+        assert_eq!(results.elapsed_seconds(), 90 + 1_000 + 4 * 90);
     }
 
     #[test]
@@ -327,7 +392,7 @@ mod tests {
         let script = std::fs::read_to_string(crate::root().join("scripts/suite")).unwrap();
         let defined = script.lines().filter_map(|line| line.strip_prefix("suite_")?.strip_suffix("() {"));
         // The suite `long` includes that of the console.
-        let defined: Vec<_> = defined.filter(|name| *name != "console").collect();
-        assert_eq!(defined, SUITES.iter().map(|suite| suite.name).collect::<Vec<_>>());
+        let defined: BTreeSet<_> = defined.filter(|name| *name != "console").collect();
+        assert_eq!(defined, SUITES.iter().map(|suite| suite.name).collect());
     }
 }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use anyhow::ensure;
-use testkit::{Cluster, Folder, Kafka, Kcat, Node, Start, wait_until};
+use testkit::{Cluster, Folder, Kafka, Kcat, Node, Start, is_full, wait_until};
 
 use super::client::java;
 use super::{LIMIT, PARTITIONS};
@@ -78,7 +78,9 @@ impl Brokers {
 
     /// Kills each node in turn, and so each leader and each coordinator. It is started again once `meanwhile` has returned.
     pub fn without_each_node(&mut self, mut meanwhile: impl FnMut() -> anyhow::Result<()>) -> anyhow::Result<()> {
-        for at in 0..NODES {
+        // Apache Kafka takes many seconds to return, and only shows that the test expects the right thing.
+        let killed = if matches!(self, Brokers::Apache(_)) && !is_full() { 1 } else { NODES };
+        for at in 0..killed {
             match self {
                 Brokers::Muster(cluster) => cluster.nodes[at].kill()?,
                 Brokers::Apache(kafka) => kafka.processes[at].kill()?,
