@@ -42,9 +42,9 @@ const SUITES: &[Suite] = &[
     Suite { name: "packages", has_full_form: false, lane: Lane::Foreground },
     Suite { name: "hosts", has_full_form: false, lane: Lane::Foreground },
     Suite { name: "vms", has_full_form: true, lane: Lane::Foreground },
+    Suite { name: "long", has_full_form: true, lane: Lane::Foreground },
     Suite { name: "plants", has_full_form: true, lane: Lane::Background },
     Suite { name: "sim", has_full_form: true, lane: Lane::Background },
-    Suite { name: "long", has_full_form: true, lane: Lane::Alone },
     Suite { name: "fuzz", has_full_form: true, lane: Lane::Alone },
     Suite { name: "soak", has_full_form: true, lane: Lane::Alone },
     Suite { name: "scale", has_full_form: true, lane: Lane::Alone },
@@ -352,7 +352,7 @@ mod tests {
         assert_eq!(due(results(&[true]), &Options { only: vec![all[0].into()], ..PLAIN }), all[..1]);
         let complete = || results(&[true; SUITES.len()]);
         assert_eq!(due(complete(), &PLAIN), all);
-        let shortened = ["sql", "apache-kafka", "vms", "plants", "sim", "long", "fuzz", "soak", "scale"];
+        let shortened = ["sql", "apache-kafka", "vms", "long", "plants", "sim", "fuzz", "soak", "scale"];
         assert_eq!(due(complete(), &Options { full: true, ..PLAIN }), shortened);
     }
 
@@ -382,9 +382,9 @@ mod tests {
     #[test]
     fn the_background_adds_time_only_where_it_outlasts_the_foreground() {
         let mut results = results(&[true; SUITES.len()]);
-        assert_eq!(results.elapsed_seconds(), (6 + 4) * 90);
+        assert_eq!(results.elapsed_seconds(), (7 + 3) * 90);
         results.0.get_mut("sim").unwrap().seconds = 1_000;
-        assert_eq!(results.elapsed_seconds(), 90 + 1_000 + 4 * 90);
+        assert_eq!(results.elapsed_seconds(), 90 + 1_000 + 3 * 90);
     }
 
     #[test]

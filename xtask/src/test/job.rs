@@ -118,8 +118,8 @@ impl Started {
             Harness::Libtest => (usize::from(output.contains("test result: ok. 1 passed")), Vec::new()),
             Harness::Pytest => read_pytest(&self.job.name, &output),
         };
-        // A process that succeeds without having run a test has proved nothing.
-        let has_failed = !status.success() || passed == 0;
+        // A process that succeeds without having run a test, or having said why not, has proved nothing.
+        let has_failed = !status.success() || (passed == 0 && skipped.is_empty());
         Ok(Outcome {
             elapsed: self.began.elapsed(),
             cpu,
@@ -148,6 +148,7 @@ fn cpu_time(pid: u32) -> Option<Duration> {
 
 /// The number of passed tests and the skipped ones in the output of `pytest --verbose`.
 fn read_pytest(job: &str, output: &str) -> (usize, Vec<(String, String)>) {
+    let set = job.split("::").next().unwrap_or(job);
     let mut passed = 0;
     let mut skipped = Vec::new();
     for line in output.lines().filter_map(|line| line.strip_prefix("tests/")) {
@@ -155,7 +156,7 @@ fn read_pytest(job: &str, output: &str) -> (usize, Vec<(String, String)>) {
             passed += 1;
         } else if let Some((test, rest)) = line.split_once(" SKIPPED") {
             let reason = rest.split(['(', ')']).nth(1).unwrap_or("no reason given");
-            skipped.push((format!("{job}::{test}"), reason.to_owned()));
+            skipped.push((format!("{set}::{test}"), reason.to_owned()));
         }
     }
     (passed, skipped)
@@ -207,6 +208,8 @@ mod tests {
         let output = "tests/test_a.py::test_one PASSED    [ 50%]\n\
                       tests/test_a.py::test_two SKIPPED (part of the long suite)    [100%]\n";
         let skipped = ("console::test_a.py::test_two".to_owned(), "part of the long suite".to_owned());
-        assert_eq!(read_pytest("console", output), (1, vec![skipped]));
+        for job in ["console", "console::test_a.py"] {
+            assert_eq!(read_pytest(job, output), (1, vec![skipped.clone()]));
+        }
     }
 }

@@ -77,7 +77,7 @@ pub fn run(root: &Path, options: &Options) -> anyhow::Result<ExitCode> {
     for set in pytest::SETS.iter().filter(|set| options.includes(set)) {
         match set.needs.filter(|condition| !condition.holds(options.suite, &machine)) {
             Some(unmet) => report.skip(set.name.to_owned(), unmet.reason()),
-            None => jobs.push(set.job(root, &target)),
+            None => jobs.extend(set.jobs(root, &target, options.suite)?),
         }
     }
     for program in programs::build(root, &options.packages)? {
