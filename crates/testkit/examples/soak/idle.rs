@@ -20,8 +20,8 @@ const CPU_PERCENT_MAX: f64 = 3.0;
 const RESIDENT_MIB_MAX: f64 = 300.0;
 /// From a node's return until its leaders are back.
 const HOME_MAX: Duration = Duration::from_secs(60);
-/// So often all nodes are killed and started.
-const STARTS: usize = 3;
+/// So often all nodes are killed and started, unless fewer restarts are asked for.
+const STARTS_MAX: usize = 3;
 /// From the start of all nodes until every group is led.
 const LED_MAX: Duration = Duration::from_secs(10);
 /// Partitions that are given a record then, one after the other, ...
@@ -74,7 +74,7 @@ fn idle(cluster: &mut Cluster, options: &Options, figures: &mut Figures) -> anyh
     figures.times("a node returns: leaders are back on their first replicas", home, Limit::max(HOME_MAX));
 
     let (mut led, mut taken, mut given) = (Vec::new(), Vec::new(), sample(partitions));
-    for _ in 0..STARTS {
+    for _ in 0..options.restarts.clamp(1, STARTS_MAX) {
         let (all_led, all_taken) = start_all(cluster, partitions, &mut given)?;
         led.push(all_led);
         taken.push(all_taken);

@@ -91,7 +91,7 @@ fn help(options: &Options, known: &[(&str, &str)]) {
         ("--load-minutes", options.load_minutes, "of saturating load (steady)"),
         ("--kills", options.kills as f64, "of the leader (kills)"),
         ("--handovers", options.handovers as f64, "of the leader's work (handover)"),
-        ("--restarts", options.restarts as f64, "of all nodes (rolling)"),
+        ("--restarts", options.restarts as f64, "of all nodes (rolling; idle has at most 3)"),
         ("--cuts", options.cuts as f64, "of each kind (partitions)"),
         ("--partitions", idle::PARTITIONS as f64, "that nobody uses (idle), ..."),
         ("", groups::PARTITIONS as f64, "... and of several topics (groups, wide)"),
