@@ -440,7 +440,7 @@ fn is_planted(plant: Plant) -> bool {
 /// # Panics
 /// If a mistake is planted in a release build, where it would have no effect.
 pub fn plant(plant: Option<Plant>) {
-    assert!(ENABLED || plant.is_none(), "a release build has no planted mistakes: use the profile `dev` or `soak`");
+    assert!(ENABLED || plant.is_none(), "a release build has no planted mistakes: use `cargo sim`");
     PLANTED.set(plant);
 }
 
