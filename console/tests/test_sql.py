@@ -9,7 +9,9 @@ from playwright.sync_api import expect
 from nodes import MUSTER
 from tab import ESCAPED, HOSTILE, button, rows
 
-pytestmark = pytest.mark.skipif(not Path(MUSTER).with_name("muster-query").exists(), reason="needs make sql")
+# The release contains the engine. An unoptimized build has it in the same folder, or not at all.
+LACKS_ENGINE = Path(MUSTER).parent.name == "debug" and not Path(MUSTER).with_name("muster-query").exists()
+pytestmark = pytest.mark.skipif(LACKS_ENGINE, reason="needs make sql")
 
 
 def test_a_table_and_charts(cluster, login):
