@@ -53,6 +53,8 @@ pub fn run(_: &Options, figures: &mut Figures) {
         cluster.form()?;
         cluster.wait_ready(PATIENCE)?;
         wait_whole(&cluster.nodes[0])?;
+        // The balancer hands leaders over at any time, which could not be told from an election.
+        cluster.nodes[0].cli_json(&["cluster", "configure", "--config", "balance.enable=false"])?;
         let topic = json!({ "name": TOPIC, "partitions": PARTITIONS, "replication_factor": 3 });
         cluster.nodes[0].api().post("/v1/topics", &topic)?.ok()?;
         wait_whole(&cluster.nodes[0])?;
@@ -72,11 +74,11 @@ fn rebuilt(cluster: &mut Cluster, figures: &mut Figures) -> anyhow::Result<()> {
         Load::start_at(&asked, plan.clone())?
     };
     wait_whole(&cluster.nodes[by])?;
-    let before = partitions(&cluster.nodes[by])?;
     for topic in [TOPIC, plan.topic.as_str(), "muster.events"] {
         wait_home(&cluster.nodes[by].kcat(), topic, PATIENCE)?;
     }
     let (id, name) = (cluster.nodes[at].id()?, cluster.nodes[at].name.clone());
+    let before = partitions(&cluster.nodes[by])?;
 
     let killed = Instant::now();
     cluster.nodes[at].kill()?;
@@ -85,13 +87,11 @@ fn rebuilt(cluster: &mut Cluster, figures: &mut Figures) -> anyhow::Result<()> {
     let (led, start) = (cluster.nodes[by].terms()?, Moment::now(cluster)?);
     let (lost, done) = follow(&cluster.nodes[by], &name)?;
     let (after, end) = (cluster.nodes[by].terms()?, Moment::now(cluster)?);
-    let placed = partitions(&cluster.nodes[by])?;
     let outcome = load.stop()?;
 
     judge_time(figures, &given, &before, id, [killed, lost, done]);
-    // The first replica gets the leadership. Another one is the first where the dead node was, and where balancing chose one.
-    let first_now = |name: &String| placed.get(name).and_then(|(_, all)| all.first());
-    let moving = before.iter().filter(|(name, (_, all))| all.first() != first_now(name)).map(|(name, _)| name.clone());
+    // Once it has no replica any more, another one is the first, and gets the leadership if a third one has it.
+    let moving = before.iter().filter(|(_, (_, all))| all.first() == Some(&id)).map(|(name, _)| name.clone());
     let span = Span::between(&start, &end);
     elections_but(figures, "rebuild", &span, (&led, &after), &moving.collect::<BTreeSet<String>>());
     heartbeats(figures, "rebuild", &span, true);
@@ -99,7 +99,7 @@ fn rebuilt(cluster: &mut Cluster, figures: &mut Figures) -> anyhow::Result<()> {
     figures.times("rebuild: longest time without a key put, from the kill on", vec![gap], Limit::max(PUT_MAX));
     let took = outcome.latencies_between(killed, done);
     figures.times("rebuild: a key is put, from the kill on", took, Limit::max(PUT_MAX));
-    judge_places(figures, &placed, id);
+    judge_places(figures, &partitions(&cluster.nodes[by])?, id);
     judge(figures, "rebuild", &outcome, cluster);
     judge_given(figures, "rebuild", &cluster.nodes[by].kcat().with_limit(KCAT_LIMIT), TOPIC, &given);
     read_back(cluster, &others, &before, &given, figures)
