@@ -31,7 +31,7 @@ enum Lane {
     Foreground,
     /// These only compute, and no delay changes their result. They run at the lowest priority, beside the foreground.
     Background,
-    /// These measure, or are limited by time. They run when both other lanes have ended.
+    /// These measure at least one time, or are limited by time. They run when both other lanes have ended.
     Alone,
 }
 
@@ -42,9 +42,9 @@ const SUITES: &[Suite] = &[
     Suite { name: "packages", has_full_form: false, lane: Lane::Foreground },
     Suite { name: "hosts", has_full_form: false, lane: Lane::Foreground },
     Suite { name: "vms", has_full_form: true, lane: Lane::Foreground },
-    Suite { name: "long", has_full_form: true, lane: Lane::Foreground },
     Suite { name: "plants", has_full_form: true, lane: Lane::Background },
     Suite { name: "sim", has_full_form: true, lane: Lane::Background },
+    Suite { name: "long", has_full_form: true, lane: Lane::Alone },
     Suite { name: "fuzz", has_full_form: true, lane: Lane::Alone },
     Suite { name: "soak", has_full_form: true, lane: Lane::Alone },
     Suite { name: "scale", has_full_form: true, lane: Lane::Alone },
@@ -120,7 +120,11 @@ struct Run<'a> {
 impl Run<'_> {
     fn lane(&self, lane: Lane) -> anyhow::Result<()> {
         let mut own = self.due.iter().enumerate().filter(|(_, suite)| suite.lane == lane);
-        own.try_for_each(|(at, suite)| self.suite(at + 1, suite))
+        // The run returns the error only when the other lane has ended too, which can take hours.
+        own.try_for_each(|(at, suite)| {
+            self.suite(at + 1, suite)
+                .inspect_err(|error| println!("no suite follows {} in its lane: {error:#}", suite.name))
+        })
     }
 
     fn suite(&self, number: usize, suite: &Suite) -> anyhow::Result<()> {
@@ -352,7 +356,7 @@ mod tests {
         assert_eq!(due(results(&[true]), &Options { only: vec![all[0].into()], ..PLAIN }), all[..1]);
         let complete = || results(&[true; SUITES.len()]);
         assert_eq!(due(complete(), &PLAIN), all);
-        let shortened = ["sql", "apache-kafka", "vms", "long", "plants", "sim", "fuzz", "soak", "scale"];
+        let shortened = ["sql", "apache-kafka", "vms", "plants", "sim", "long", "fuzz", "soak", "scale"];
         assert_eq!(due(complete(), &Options { full: true, ..PLAIN }), shortened);
     }
 
@@ -382,9 +386,9 @@ mod tests {
     #[test]
     fn the_background_adds_time_only_where_it_outlasts_the_foreground() {
         let mut results = results(&[true; SUITES.len()]);
-        assert_eq!(results.elapsed_seconds(), (7 + 3) * 90);
+        assert_eq!(results.elapsed_seconds(), (6 + 4) * 90);
         results.0.get_mut("sim").unwrap().seconds = 1_000;
-        assert_eq!(results.elapsed_seconds(), 90 + 1_000 + 3 * 90);
+        assert_eq!(results.elapsed_seconds(), 90 + 1_000 + 4 * 90);
     }
 
     #[test]

@@ -61,7 +61,9 @@ impl Options {
 
     fn includes(&self, set: &pytest::Set) -> bool {
         let is_named = self.packages.is_empty() || self.packages.iter().any(|package| package == set.name);
-        is_named && self.selects(set.name) && self.suite.is_none_or(|suite| suite == set.suite)
+        let has_named_file =
+            self.filters.iter().any(|filter| filter.split_once("::").is_some_and(|it| it.0 == set.name));
+        is_named && (self.selects(set.name) || has_named_file) && self.suite.is_none_or(|suite| suite == set.suite)
     }
 }
 
@@ -77,7 +79,9 @@ pub fn run(root: &Path, options: &Options) -> anyhow::Result<ExitCode> {
     for set in pytest::SETS.iter().filter(|set| options.includes(set)) {
         match set.needs.filter(|condition| !condition.holds(options.suite, &machine)) {
             Some(unmet) => report.skip(set.name.to_owned(), unmet.reason()),
-            None => jobs.extend(set.jobs(root, &target, options.suite)?),
+            None => jobs.extend(
+                set.jobs(root, &target, options.suite)?.into_iter().filter(|(_, job)| options.selects(&job.name)),
+            ),
         }
     }
     for program in programs::build(root, &options.packages)? {

@@ -62,7 +62,7 @@ pub fn run(
             } else if show_output {
                 println!("passed {}\n{}\n", outcome.name, outcome.output);
             }
-            if !outcome.has_failed {
+            if !outcome.has_failed && outcome.passed > 0 {
                 passed.add(&outcome.name)?;
             }
             report.record(outcome);

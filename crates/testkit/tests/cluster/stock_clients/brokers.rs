@@ -77,6 +77,7 @@ impl Brokers {
     }
 
     /// Kills each node in turn, and so each leader and each coordinator. It is started again once `meanwhile` has returned.
+    /// Of Apache Kafka's nodes, the short form kills only the first.
     pub fn without_each_node(&mut self, mut meanwhile: impl FnMut() -> anyhow::Result<()>) -> anyhow::Result<()> {
         // Apache Kafka takes many seconds to return, and only shows that the test expects the right thing.
         let killed = if matches!(self, Brokers::Apache(_)) && !is_full() { 1 } else { NODES };

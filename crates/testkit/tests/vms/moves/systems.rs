@@ -58,7 +58,8 @@ fn debian_moves_with_its_memory_and_reboots_on_the_new_host() -> Result<()> {
         let in_memory = "guest 'cksum /dev/shm/noise; cat /proc/sys/kernel/random/boot_id'";
         let describe = format!("{on_disk}; {in_memory}");
         let before = shell.run(&describe)?;
-        for _ in 0..rounds(1, 3)? {
+        // After an even number of moves, the guest would be on its first host again.
+        for _ in 0..rounds(1, 3)? | 1 {
             println!("{}", shell.run("muster vm move web --wait 2>&1 | tail -n 1")?.trim());
         }
         shell.says(&format!("field .last_move.stage; {describe}"), &format!("moved\n{before}"))?;
