@@ -67,7 +67,13 @@ fn a_standby_survives_its_nodes_and_takes_over_from_a_dead_source() {
         wait_voters(&new.nodes[0], "orders", 3)?;
         let mut load =
             shell.start("load", "until [ -e stop ]; do client $OLD transact orders commit abort commit; done")?;
+        // On a busy machine, the load pauses for so long that the source counts as quiet.
+        let mut steady =
+            shell.start("steady", "until [ -e refused ]; do echo key:steady | kcat -b $OLD -P -K: -t orders; done")?;
+        shell.soon_says("dump $OLD orders", "steady")?;
         shell.fails("muster link promote old", "stop its producers")?;
+        shell.run("touch refused")?;
+        steady.wait(LIMIT)?;
         for node in &mut new.nodes {
             node.kill()?;
             shell.run("seq 20000 | sed 's/$/:x/' | kcat -b $OLD -P -K: -t orders")?;
