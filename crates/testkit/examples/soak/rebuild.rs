@@ -13,7 +13,7 @@ use anyhow::{Context, bail, ensure};
 use serde_json::{Value, json};
 use testkit::{Cluster, Given, Kcat, Load, LoadPlan, Node};
 
-use crate::counts::{Moment, Span, elections_but, heartbeats};
+use crate::counts::{Moment, Span, TOLERANCE, elections_but, heartbeats};
 use crate::figures::{Figures, Limit};
 use crate::look::{PATIENCE, in_folder, judge, judge_given, wait_home, wait_sparing, wait_whole};
 use crate::options::Options;
@@ -94,7 +94,7 @@ fn rebuilt(cluster: &mut Cluster, figures: &mut Figures) -> anyhow::Result<()> {
     let moving = before.iter().filter(|(_, (_, all))| all.first() == Some(&id)).map(|(name, _)| name.clone());
     let span = Span::between(&start, &end);
     elections_but(figures, "rebuild", &span, (&led, &after), &moving.collect::<BTreeSet<String>>());
-    heartbeats(figures, "rebuild", &span, true);
+    heartbeats(figures, "rebuild", &span, Some(TOLERANCE));
     let gap = outcome.longest_gap(killed, done);
     figures.times("rebuild: longest time without a key put, from the kill on", vec![gap], Limit::max(PUT_MAX));
     let took = outcome.latencies_between(killed, done);

@@ -39,6 +39,9 @@ const MIDDLE: f64 = 0.25;
 /// Between two looks.
 const LOOK: Duration = Duration::from_millis(50);
 const TURN_MAX_MS: f64 = 250.0;
+/// A window has a few dozen heartbeats, so their p99.9 is the latest one, which may have waited for the longest turn.
+/// With the interval, the next bound that is counted is 500 ms.
+const HEARTBEAT_LATE_MAX: Duration = Duration::from_millis(350);
 /// No worse for clients than the death of a leader.
 const PUT_MAX: Duration = Duration::from_secs(2);
 
@@ -245,7 +248,7 @@ impl Scene<'_> {
         let back = self.follow(&behind, &[left])?;
         // What puts took is told by the time until the next one.
         let span = Span::between(&killed, &back.caught_up);
-        heartbeats(self.figures, "snapshot, source killed", &span, true);
+        heartbeats(self.figures, "snapshot, source killed", &span, Some(HEARTBEAT_LATE_MAX));
         turns(self.figures, "snapshot, source killed", &span, Some(TURN_MAX_MS));
         self.caught_up("a node whose source was killed", &killed, &back, SOURCE_KILLED_MAX);
         self.cluster.nodes[leader].start(&Start::Up)?;
@@ -341,7 +344,7 @@ impl Scene<'_> {
     fn window(&mut self, what: &'static str, from: &Moment, to: &Moment, judged: bool) {
         let (scenario, span) = (format!("snapshot, {what}"), Span::between(from, to));
         eprintln!("   {scenario}: {:?}", span.time());
-        heartbeats(self.figures, &scenario, &span, judged);
+        heartbeats(self.figures, &scenario, &span, judged.then_some(HEARTBEAT_LATE_MAX));
         turns(self.figures, &scenario, &span, judged.then_some(TURN_MAX_MS));
         self.windows.push(Window { what, from: from.at, to: to.at, judged });
     }

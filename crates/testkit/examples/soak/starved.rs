@@ -9,7 +9,7 @@ use anyhow::bail;
 use serde_json::json;
 use testkit::{Cluster, Folder, Load, LoadPlan, Process};
 
-use crate::counts::{Moment, Span, elections, heartbeats, turns};
+use crate::counts::{Moment, Span, TOLERANCE, elections, heartbeats, turns};
 use crate::figures::{Figures, Limit};
 use crate::look::{
     PATIENCE, idle_percent, in_folder, judge, judge_idle, let_pass, machine_time, wait_home, wait_whole,
@@ -59,7 +59,7 @@ fn starved(cluster: &mut Cluster, folder: &Folder, options: &Options, figures: &
     }
     elections(figures, "starved", &span, &before, &after);
     figures.number("starved: pre-votes on a node", &span.grown("muster_raft_pre_votes_total", &[]), "", None);
-    heartbeats(figures, "starved", &span, true);
+    heartbeats(figures, "starved", &span, Some(TOLERANCE));
     turns(figures, "starved", &span, None);
     judge_time(figures, &span);
     figures.times("starved: a key is put", outcome.latencies(), Limit::default());
