@@ -4,7 +4,7 @@ import os
 import sys
 import time
 
-from confluent_kafka import AcknowledgeType, Consumer, Producer, ShareConsumer, TopicPartition
+from confluent_kafka import AcknowledgeType, Consumer, KafkaError, KafkaException, Producer, ShareConsumer, TopicPartition
 from confluent_kafka.admin import (
     AdminClient,
     NewPartitions,
@@ -46,8 +46,17 @@ def password(user, text):
 
 
 def commit(group, topic, offset):
+    """A new Kafka creates and loads its topic of offsets at the first commit, for longer than librdkafka retries."""
+    not_ready = (KafkaError.COORDINATOR_LOAD_IN_PROGRESS, KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError.NOT_COORDINATOR)
     consumer = Consumer(settings | {"group.id": group})
-    consumer.commit(offsets=[TopicPartition(topic, 0, int(offset))], asynchronous=False)
+    end = time.monotonic() + 30
+    while True:
+        try:
+            consumer.commit(offsets=[TopicPartition(topic, 0, int(offset))], asynchronous=False)
+            return
+        except KafkaException as error:
+            if error.args[0].code() not in not_ready or time.monotonic() > end:
+                raise
 
 
 def position(group, topic):
