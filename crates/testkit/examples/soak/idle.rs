@@ -16,7 +16,8 @@ use crate::options::Options;
 const TOPIC: &str = "idle";
 /// So many, unless another number is asked for.
 pub const PARTITIONS: usize = 1_000;
-const CPU_PERCENT_MAX: f64 = 3.0;
+/// Beyond what a node takes without them. That part is its timers and gossip, whose cost depends on how the machine wakes a thread.
+const CPU_PERCENT_MAX: f64 = 1.7;
 const RESIDENT_MIB_MAX: f64 = 300.0;
 /// From a node's return until its leaders are back.
 const HOME_MAX: Duration = Duration::from_secs(60);
@@ -40,6 +41,8 @@ pub fn run(options: &Options, figures: &mut Figures) {
 
 fn idle(cluster: &mut Cluster, options: &Options, figures: &mut Figures) -> anyhow::Result<()> {
     let partitions = options.partitions.unwrap_or(PARTITIONS);
+    let (cpu_without, _) = cost(cluster, options.rest)?;
+    figures.number("no partitions: CPU of a node, of one core", &cpu_without, "%", None);
     let start = Instant::now();
     let topic = json!({ "name": TOPIC, "partitions": partitions, "replication_factor": 3 });
     cluster.nodes[0].api().post("/v1/topics", &topic)?.ok()?;
@@ -48,12 +51,9 @@ fn idle(cluster: &mut Cluster, options: &Options, figures: &mut Figures) -> anyh
     // What their making left to be done is not what they cost.
     let_pass(cluster, Duration::from_secs(10))?;
     let (cpu, resident) = cost(cluster, options.rest)?;
-    figures.number(
-        &format!("{partitions} idle partitions: CPU of a node, of one core"),
-        &cpu,
-        "%",
-        Some(CPU_PERCENT_MAX),
-    );
+    figures.number(&format!("{partitions} idle partitions: CPU of a node, of one core"), &cpu, "%", None);
+    let added: Vec<f64> = cpu.iter().zip(&cpu_without).map(|(with, without)| with - without).collect();
+    figures.number(&format!("{partitions} idle partitions: CPU that they add"), &added, "%", Some(CPU_PERCENT_MAX));
     let what = format!("{partitions} idle partitions: resident memory of a node");
     figures.number(&what, &resident, " MiB", Some(RESIDENT_MIB_MAX));
 
