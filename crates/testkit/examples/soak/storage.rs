@@ -22,8 +22,10 @@ const WIDE_MIB: usize = 2 << 10;
 const TOPIC_PARTITIONS: usize = 1_000;
 const CONNECTIONS: usize = 10_000;
 const REST: Duration = Duration::from_secs(10);
-/// With the log in the page cache. Reading it from the disk is the machine's part, and has a figure of its own.
-const START_MAX: Duration = Duration::from_secs(2);
+/// With the log in the page cache.
+const WARM_START_MAX: Duration = Duration::from_secs(2);
+/// The log may have over a GiB, and machines differ tenfold in how fast they read that.
+const COLD_START_MAX: Duration = Duration::from_secs(10);
 const ARCHIVED_MAX: Duration = Duration::from_secs(30);
 const RESIDENT_MIB_MAX: f64 = 200.0;
 const WIDE_RESIDENT_MIB_MAX: f64 = 256.0;
@@ -49,16 +51,20 @@ pub fn large(_: &Options, figures: &mut Figures) {
         let topics = create(node, 1)?;
         let peaks = fill(node, &topics, LARGE_MIB, ("large", figures))?;
         figures.number("large: most resident memory", &[peaks.resident_mib], " MiB", Some(RESIDENT_MIB_MAX));
-        let (mut reads, mut starts) = (Vec::new(), Vec::new());
+        let (mut cold, mut reads, mut warm) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..3 {
             // The log is at its longest right after the load.
             produce(node, &topics[0], 1 << 10)?;
             node.kill()?;
+            cold.push(start(node, &topics[0])?);
+            produce(node, &topics[0], 1 << 10)?;
+            node.kill()?;
             reads.push(read_log(node)?);
-            starts.push(start(node, &topics[0])?);
+            warm.push(start(node, &topics[0])?);
         }
+        figures.times("large: from a start after kill -9 to the first record read", cold, Limit::max(COLD_START_MAX));
         figures.times("large: after kill -9, a plain read of the log", reads, Limit::default());
-        figures.times("large: from a start after that to the first record read", starts, Limit::max(START_MAX));
+        figures.times("large: from a start after that to the first record read", warm, Limit::max(WARM_START_MAX));
         Ok(())
     });
 }
