@@ -16,12 +16,8 @@ use crate::options::Options;
 const TOPIC: &str = "idle";
 /// So many, unless another number is asked for.
 pub const PARTITIONS: usize = 1_000;
-/// It is loose, because a node's timers and gossip cost more on a machine that wakes threads slowly.
-const CPU_PERCENT_MAX: f64 = 5.0;
-/// The partitions may add this much to a node without any.
-const ADDED_CPU_PERCENT_MAX: f64 = 1.7;
-/// Work that is left from a start, or from making partitions, ends within this time and is not counted.
-const SETTLING: Duration = Duration::from_secs(10);
+/// A node without partitions takes 1.3 to 3 %, by how its machine wakes threads. The scenario `groups` judges the partitions' part.
+const CPU_PERCENT_MAX: f64 = 6.0;
 const RESIDENT_MIB_MAX: f64 = 300.0;
 /// From a node's return until its leaders are back.
 const HOME_MAX: Duration = Duration::from_secs(60);
@@ -45,28 +41,19 @@ pub fn run(options: &Options, figures: &mut Figures) {
 
 fn idle(cluster: &mut Cluster, options: &Options, figures: &mut Figures) -> anyhow::Result<()> {
     let partitions = options.partitions.unwrap_or(PARTITIONS);
-    let_pass(cluster, SETTLING)?;
-    let (cpu_without, _) = cost(cluster, options.rest)?;
-    figures.number("no partitions: CPU of a node, of one core", &cpu_without, "%", None);
     let start = Instant::now();
     let topic = json!({ "name": TOPIC, "partitions": partitions, "replication_factor": 3 });
     cluster.nodes[0].api().post("/v1/topics", &topic)?.ok()?;
     let made = start.elapsed() + wait_home(&cluster.nodes[0].kcat(), TOPIC, PATIENCE)?;
     figures.times(&format!("{partitions} partitions are made and led"), vec![made], Limit::default());
-    let_pass(cluster, SETTLING)?;
+    // What their making left to be done is not what they cost.
+    let_pass(cluster, Duration::from_secs(10))?;
     let (cpu, resident) = cost(cluster, options.rest)?;
     figures.number(
         &format!("{partitions} idle partitions: CPU of a node, of one core"),
         &cpu,
         "%",
         Some(CPU_PERCENT_MAX),
-    );
-    let added: Vec<f64> = cpu.iter().zip(&cpu_without).map(|(with, without)| with - without).collect();
-    figures.number(
-        &format!("{partitions} idle partitions: CPU that they add"),
-        &added,
-        "%",
-        Some(ADDED_CPU_PERCENT_MAX),
     );
     let what = format!("{partitions} idle partitions: resident memory of a node");
     figures.number(&what, &resident, " MiB", Some(RESIDENT_MIB_MAX));
