@@ -1,12 +1,13 @@
 //! The reasons for which a job needs attention.
 
 use base::{Millis, Wall};
-use compute::job::{Ending, JobRecord, Run, Trigger};
+use compute::job::{Ending, JobRecord, Overlap, Run, Trigger};
 use metadata::Metadata;
 
 const STUCK_AFTER: Millis = Millis(300_000);
 /// Records that have succeeded this often are not being committed.
 const REPEATS_MAX: usize = 3;
+const REPLACED_MAX: usize = 3;
 const RECORD_FAILURE_SHOWN: Millis = Millis(3_600_000);
 const DAY: Millis = Millis(86_400_000);
 
@@ -17,6 +18,19 @@ pub fn job_problem(metadata: &Metadata, job: &JobRecord, now: Wall) -> Option<St
         .or_else(|| stuck_schedule(job, now))
         .or_else(|| blocked_schedule(metadata, job, now))
         .or_else(|| failed_run(job, now))
+        .or_else(|| replaced_runs(job))
+}
+
+/// A run has been replaced if a later one was created before it was cancelled.
+fn replaced_runs(job: &JobRecord) -> Option<String> {
+    let is_replaced = |run: &&Run| {
+        let cancelled = run.outcome.as_ref().filter(|outcome| outcome.ending == Ending::Cancelled);
+        cancelled.zip(job.run(run.number + 1)).is_some_and(|(outcome, next)| next.created <= outcome.at)
+    };
+    let count = job.ended.values().rev().take_while(is_replaced).take(REPLACED_MAX).count();
+    (count == REPLACED_MAX && job.spec.overlap() == Overlap::Replace && !job.paused).then(|| {
+        format!("its last {count} runs were each replaced by the next before they ended; start it less often, or use `--overlap skip`")
+    })
 }
 
 fn failed_run(job: &JobRecord, now: Wall) -> Option<String> {
@@ -84,4 +98,31 @@ fn stuck_schedule(job: &JobRecord, now: Wall) -> Option<String> {
     let expected = job.spec.schedule.as_ref()?.parse().ok()?.after(now.plus(DAY))?;
     (expected < due)
         .then(|| "the clock has gone back since its last tick; if it is right now, pause and resume the job".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use compute::VmSpec;
+    use compute::job::{JobSpec, Outcome};
+
+    use super::*;
+
+    #[test]
+    fn runs_that_are_all_replaced_need_attention_unlike_those_that_a_user_cancels() {
+        for (cancelled_after_ms, is_problem) in [(1_500, true), (500, false)] {
+            let vm = VmSpec { cpus: 1, memory_mib: 64, image: "minimal".into(), node: None, options: None };
+            let mut job =
+                JobRecord::new("sync", JobSpec { overlap: Some(Overlap::Replace), ..JobSpec::new(vm) }, Wall(0));
+            let created = |number: u64| Wall(1_000 * number.cast_signed());
+            job.open.extend((1..=4).map(|number| (number, Run { number, created: created(number), ..Run::default() })));
+            for number in 1..=3 {
+                assert_eq!(replaced_runs(&job), None);
+                job.close(
+                    number,
+                    Outcome::new(Ending::Cancelled, 0, "", created(number).plus(Millis(cancelled_after_ms))),
+                );
+            }
+            assert_eq!(replaced_runs(&job).is_some(), is_problem);
+        }
+    }
 }

@@ -1,8 +1,9 @@
 //! The kinds of alerts.
 //!
 //! To add one, write a function that returns the alerts that hold now, and list it in [`CHECKS`]. `status`, the console,
-//! webhooks and the metric `muster_alert_raised` follow from that. Give it a row in docs/reference/monitoring.md, and a rule in
-//! packaging/monitoring/rules.yml.
+//! webhooks and the metric `muster_alert_raised` follow from that. Give it a row in docs/reference/monitoring.md.
+
+use std::collections::BTreeMap;
 
 use metadata::AlertSeverity::{self, Critical, Warning};
 use metadata::{Alert, AlertKey, NodeLifecycle};
@@ -15,6 +16,7 @@ use crate::{Facts, authority_remedy, expiry, workloads};
 
 /// Summaries can quote paths and errors of any length, and are stored in the cluster's state.
 const SUMMARY_COLUMNS_MAX: usize = 512;
+const MISSED_SHOWN_FOR: base::Millis = base::Millis(24 * 3_600_000);
 pub const DISK_REMEDY: &str = "shorten the retention of topics, delete what is not needed, or enlarge the disk";
 pub(crate) const CHECKS: &[fn(&Facts<'_>) -> Vec<Alert>] = &[
     unreachable_nodes,
@@ -32,14 +34,17 @@ pub(crate) const CHECKS: &[fn(&Facts<'_>) -> Vec<Alert>] = &[
     workloads::own_certificates_of_apps,
     workloads::lost_volumes,
     crate::volumes::volume_problems,
+    crate::volumes::full_volumes,
     workloads::beam_problems,
     workloads::damaged_records,
     workloads::failing_webhooks,
     blocked_links,
     outrun_links,
+    outrun_queues,
     crate::storage::stalled_moves,
     crate::storage::failing_store,
     crate::storage::lost_objects,
+    crate::storage::old_copies,
 ];
 
 /// There is at most one alert of a `kind` about a `subject`.
@@ -182,15 +187,24 @@ fn blocked_links(facts: &Facts<'_>) -> Vec<Alert> {
 }
 
 fn outrun_links(facts: &Facts<'_>) -> Vec<Alert> {
-    const SHOWN_FOR: base::Millis = base::Millis(24 * 3_600_000);
-    let outrun = facts
-        .metadata
-        .links
-        .iter()
-        .filter(|(_, link)| link.phase.copies() && link.missed_at.is_some_and(|at| facts.now < at.plus(SHOWN_FOR)));
+    let outrun = facts.metadata.links.iter().filter(|(_, link)| {
+        link.phase.copies() && link.missed_at.is_some_and(|at| facts.now < at.plus(MISSED_SHOWN_FOR))
+    });
     let alerts = outrun.map(|(name, _)| {
         let summary = format!("the source of link {name} deleted records before they were copied");
         alert("link_missed_records", name, Warning, &summary, &format!("`muster link status {name}` says which"))
+    });
+    alerts.collect()
+}
+
+fn outrun_queues(facts: &Facts<'_>) -> Vec<Alert> {
+    let missed = facts.reports.values().flat_map(|report| &report.missed_by_queues).flatten();
+    let recent = BTreeMap::from_iter(missed.filter(|(_, missed)| facts.now < missed.at.plus(MISSED_SHOWN_FOR)));
+    let alerts = recent.into_iter().map(|(name, missed)| {
+        let records = human::count(missed.count as usize, "record");
+        let summary = format!("up to {records} were deleted before share group {name} had finished them");
+        let remedy = format!("keep records longer, or add workers; `muster group describe {name}` shows the topics");
+        alert("queue_missed_records", name, Warning, &summary, &remedy)
     });
     alerts.collect()
 }

@@ -71,3 +71,15 @@ pub(crate) fn lost_objects(facts: &Facts<'_>) -> Vec<Alert> {
     }
     by_partition.into_values().collect()
 }
+
+pub(crate) fn old_copies(facts: &Facts<'_>) -> Vec<Alert> {
+    let copies = facts.reports.iter().filter_map(|(node, report)| {
+        let (name, object) = (node_name(facts.metadata, *node), report.tier.as_ref()?.newer_object.as_ref()?);
+        let summary =
+            format!("{name} runs on an old copy of its data directory: the store has newer objects, such as {object}");
+        let remedy =
+            "stop it, and start the original; if that is lost, stop all nodes and run `muster recover` on this one";
+        Some(Alert { reported_by: Some(*node), ..alert("tier_old_copy", &name, Critical, &summary, remedy) })
+    });
+    copies.collect()
+}

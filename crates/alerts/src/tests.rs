@@ -336,3 +336,13 @@ fn a_move_stalls_by_its_size_and_the_rate() {
     assert_eq!(watch(&mut leader, moving_for(1_400)), NOTHING);
     assert_eq!(watch(&mut leader, moving_for(1_401)), ["alert.raised balance_stalled warning"]);
 }
+
+#[test]
+fn a_full_volume_warns_until_it_has_room_again() {
+    let mut leader = Leader::new();
+    let filled = |percent| HealthReport { filled_volumes: Some([("data".to_owned(), percent)].into()), ..disk(1) };
+    assert_eq!(leader.watch_for(100, Some(&filled(94))), NOTHING);
+    assert_eq!(leader.watch_for(100, Some(&filled(95))), ["alert.raised volume_full warning"]);
+    assert_eq!(leader.watch_for(100, Some(&filled(90))), NOTHING);
+    assert_eq!(leader.watch_for(100, Some(&disk(1))), ["alert.cleared volume_full warning"]);
+}

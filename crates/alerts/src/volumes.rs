@@ -4,6 +4,7 @@ use base::{GroupId, NodeId};
 use compute::VolumeRecord;
 use metadata::AlertSeverity::{Critical, Warning};
 use metadata::{Alert, Metadata, ReplicaRecord};
+use ports::limits::VOLUME_ALERT_PERCENT;
 use rpc::human::count;
 use volume::{Status, Trouble};
 
@@ -76,7 +77,7 @@ pub enum VolumeProblem {
     Stalled,
     /// Some blocks have no sound copy.
     Damaged,
-    /// It has fewer working replicas than it should.
+    /// It has fewer working replicas than it should, or a snapshot has too few.
     Degraded,
 }
 
@@ -101,6 +102,7 @@ impl VolumeProblem {
             |it: &ReplicaRecord| ReplicaState::of(it, sight(it.node, record.group)).flaw(metadata.member_name(it.node));
         let voters = || record.replicas.iter().filter(|it| it.voter);
         let working = voters().filter(|it| flaw(it).is_none()).count();
+        let staying = voters().filter(|it| flaw(it).is_none() && !it.retired).count();
         let mut reasons = vec![format!("{working} of {} replicas work", volume.replicas())];
         reasons.extend(record.replicas.iter().filter_map(flaw));
         if 2 * working <= voters().count() {
@@ -120,8 +122,35 @@ impl VolumeProblem {
                 format!("no replica has a sound copy of {}{place}", count(blocks as usize, "block")),
             ));
         }
-        (working < volume.replicas().into()).then(|| (VolumeProblem::Degraded, reasons.join("; ")))
+        if staying < volume.replicas().into() {
+            reasons[0] = format!("{staying} of {} replicas work", volume.replicas());
+            return Some((VolumeProblem::Degraded, reasons.join("; ")));
+        }
+        volume.snapshots.iter().find_map(|snapshot| {
+            let record = metadata.partitions.get(&snapshot.group?)?;
+            let voters = || record.replicas.iter().filter(|it| it.voter);
+            let silent = Vec::from_iter(voters().filter(|it| matches!(sight(it.node, record.group), Sighting::Silent)));
+            let names = Vec::from_iter(silent.iter().map(|it| metadata.member_name(it.node))).join(", ");
+            let reason = format!("its snapshot {} cannot be read without {names}", snapshot.name);
+            (2 * silent.len() >= voters().count()).then_some((VolumeProblem::Degraded, reason))
+        })
     }
+}
+
+/// The file systems that guests have filled.
+pub(crate) fn full_volumes(facts: &Facts<'_>) -> Vec<Alert> {
+    let used = facts
+        .reports
+        .iter()
+        .flat_map(|(node, report)| report.filled_volumes.iter().flatten().map(move |it| (*node, it)));
+    let one = |(node, (name, percent)): (NodeId, (&String, &u8))| {
+        let remedy = format!("delete files in it, or run `muster volume grow {name} --size SIZE`");
+        let severity = if *percent >= 100 { Critical } else { Warning };
+        let alert = alert("volume_full", name, severity, &format!("volume {name} is {percent}% full"), &remedy);
+        let holds = *percent >= VOLUME_ALERT_PERCENT || facts.metadata.alerts.contains_key(&alert.key);
+        holds.then_some(Alert { reported_by: Some(node), ..alert })
+    };
+    used.filter_map(one).collect()
 }
 
 pub(crate) fn volume_problems(facts: &Facts<'_>) -> Vec<Alert> {
@@ -135,7 +164,7 @@ pub(crate) fn volume_problems(facts: &Facts<'_>) -> Vec<Alert> {
         let (severity, remedy) = match problem {
             VolumeProblem::Stalled => (
                 Critical,
-                "its reads and writes wait until most of these nodes work again; if they are gone for good, see `muster recover`"
+                "its reads and writes wait until most of these nodes work again; remove those that are gone for good; on full ones, free space, or restart its VM, which may then write a little to delete files"
                     .into(),
             ),
             VolumeProblem::Damaged => {

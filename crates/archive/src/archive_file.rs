@@ -184,7 +184,7 @@ impl<Place> Slot<Place> {
 }
 
 /// The head of a file.
-fn head(group: GroupId, replica: ReplicaId, first: u64) -> Vec<u8> {
+pub(crate) fn head(group: GroupId, replica: ReplicaId, first: u64) -> Vec<u8> {
     let mut head = vec![0u8; HEAD_BYTES as usize];
     head[..8].copy_from_slice(&MAGIC);
     head[8..12].copy_from_slice(&FORMAT.to_le_bytes());

@@ -190,6 +190,14 @@ fn files_of<T>(files: &BTreeMap<FileId, T>, group: GroupId) -> impl Iterator<Ite
     ranges.flat_map(|(from, to)| files.range(from..to)).map(|(file, _)| *file)
 }
 
+/// An archive file that is missing or cut short, or whose pinned segments are.
+#[derive(Debug)]
+pub struct Absent {
+    pub reason: String,
+    pub lost: LostRecords,
+    pub flaw: Option<Flaw>,
+}
+
 impl Archive {
     /// Goes on with the files that are there, each with its size. Those of replicas that do not exist are removed.
     pub fn start(
@@ -220,7 +228,7 @@ impl Archive {
 
     /// A replica has these archive files, in order, as its checkpoint says. Its other files are removed.
     /// Returns what is wrong with those that are missing or cut short: reading them fails.
-    pub fn adopt(&mut self, group: GroupId, replica: ReplicaId, files: Vec<ArchiveFile>) -> Vec<(String, LostRecords)> {
+    pub fn adopt(&mut self, group: GroupId, replica: ReplicaId, files: Vec<ArchiveFile>) -> Vec<Absent> {
         let mut damaged = Vec::new();
         for archive_file in &files {
             let name = archive_file.file(group, replica);
@@ -229,12 +237,16 @@ impl Archive {
                 let file = FileId::Pinned(share.segment);
                 (file, self.found.get(&file).copied(), share.end)
             });
-            let reason = [own].into_iter().chain(pinned).find_map(|(file, found, needed)| match found {
+            let problem = pinned.chain([own]).find_map(|(file, found, needed)| match found {
                 Some(bytes) if bytes >= needed => None,
-                Some(bytes) => Some(format!("{} has {bytes} bytes instead of {needed}", file.name())),
-                None => Some(format!("{} is missing", file.name())),
+                Some(bytes) => Some((file, format!("{} has {bytes} bytes instead of {needed}", file.name()))),
+                None => Some((file, format!("{} is missing", file.name()))),
             });
-            damaged.extend(reason.map(|reason| (reason, LostRecords::all_of(archive_file))));
+            damaged.extend(problem.map(|(file, reason)| Absent {
+                reason,
+                lost: LostRecords::all_of(archive_file),
+                flaw: Flaw::of_own_file(archive_file).filter(|_| file == name),
+            }));
             self.pinned.claim(group, replica, archive_file);
         }
         self.doom_found(group);
@@ -482,7 +494,8 @@ impl Archive {
                 let reason = result.map_or_else(|error| error.to_string(), |_| "the disk returned no data".into());
                 let lost = Some(LostRecords::all_of(&reading.archive_file));
                 let group = reading.range.group;
-                self.outputs.push_back(Output::Unreadable { token: reading.token, group, reason, lost, flaw: None });
+                let flaw = Flaw::of_own_file(&reading.archive_file).filter(|_| reading.lacks_index());
+                self.outputs.push_back(Output::Unreadable { token: reading.token, group, reason, lost, flaw });
             }
             (Purpose::Write(_) | Purpose::Remove(_), Err(error)) => {
                 self.outputs.push_back(Output::Failed(error.to_string()));

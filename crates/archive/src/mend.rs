@@ -25,6 +25,14 @@ pub enum Flaw {
     Index(u64),
 }
 
+impl Flaw {
+    /// An indexed file holds no records, so it can be made again as a whole.
+    pub(crate) fn of_own_file(archive_file: &ArchiveFile) -> Option<Flaw> {
+        let is_indexed = archive_file.shares.is_some() && !planted(Plant::MissingIndexNotRebuilt);
+        is_indexed.then_some(Flaw::Index(archive_file.first))
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Mending {
     token: u64,
@@ -47,6 +55,9 @@ pub(crate) enum Step {
     /// The WAL has moved the batch after it was damaged, so the record and its frame have checksums of the damaged bytes. Recovery
     /// would refuse the mended frame. The patch therefore waits until the WAL is done with this segment.
     AwaitingRetirement(u64),
+    /// The head and index of an indexed file. If the file is gone, it is created for them.
+    WritingFront(Bytes),
+    Creating(Bytes),
     Writing,
 }
 
@@ -90,7 +101,9 @@ impl Mending {
                 Ok((step, patch(file, offset + skipped as u64, record)))
             }
             Step::Scanning(scan) => scan.on_read(self, data),
-            Step::AwaitingRetirement(_) | Step::Writing => unreachable!("nothing is being read"),
+            Step::AwaitingRetirement(_) | Step::WritingFront(_) | Step::Creating(_) | Step::Writing => {
+                unreachable!("nothing is being read")
+            }
         }
     }
 
@@ -184,17 +197,24 @@ impl Archive {
     }
 
     pub(crate) fn mend_step_done(&mut self, mending: Box<Mending>, step: Step, result: Result<DiskDone, DiskError>) {
-        match result {
-            Ok(DiskDone::Data(data)) => {
+        let file = mending.file();
+        match (result, step) {
+            (Err(_), Step::WritingFront(front)) => {
+                // The state record stays zeros, and is rebuilt when it is read.
+                let create = DiskOpKind::Create { file, len: mending.archive_file.bytes };
+                self.mend_on(mending, Ok((Step::Creating(front), create)));
+            }
+            (Ok(_), Step::Creating(front)) => self.mend_on(mending, Ok((Step::Writing, patch(file, 0, front)))),
+            (Ok(DiskDone::Data(data)), step) => {
                 let next = mending.on_read(step, data);
                 self.mend_on(mending, next);
             }
-            Ok(_) => {
+            (Ok(_), _) => {
                 // A damaged index has kept its pinned segments from being trimmed.
                 self.pinned.look_again(mending.archive_file.shares());
                 self.end_mending(&mending, Ok(()));
             }
-            Err(error) => self.end_mending(&mending, Err(error.to_string())),
+            (Err(error), _) => self.end_mending(&mending, Err(error.to_string())),
         }
     }
 

@@ -96,6 +96,10 @@ impl Reading {
         })
     }
 
+    pub(crate) fn lacks_index(&self) -> bool {
+        self.index.is_none()
+    }
+
     /// Whether the entry lies before what is wanted.
     fn passes(&self, entry: &Entry) -> bool {
         let Some(seek) = self.range.seek else { return entry.index < self.range.low };

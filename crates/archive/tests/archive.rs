@@ -92,7 +92,8 @@ impl Host {
             .map(|file| (file, host.disk.content(file).map_or(0, <[u8]>::len) as u64))
             .collect();
         host.archive.start(files, |group, replica| (group, replica) == (GROUP, REPLICA));
-        let adopted = host.archive.adopt(GROUP, REPLICA, archive_files).pop().map_or(Ok(()), |(reason, _)| Err(reason));
+        let adopted =
+            host.archive.adopt(GROUP, REPLICA, archive_files).pop().map_or(Ok(()), |absent| Err(absent.reason));
         host.run();
         (host, adopted)
     }

@@ -50,9 +50,12 @@ impl ClusterVersion {
     /// Templates name the features of their processor, and guests under KVM have a real-time clock. Clusters of more than
     /// nine nodes get news from the voters instead of gossip from everybody, and place partitions in copysets.
     pub const V5: ClusterVersion = ClusterVersion(5);
+    /// Lost objects of tiers are uploaded again. Images of volumes are checked against their logs. Mirrors remember where they
+    /// were promoted, and links which partitions they have followed from the beginning. Nodes report their conditions.
+    pub const V6: ClusterVersion = ClusterVersion(6);
 
     /// The highest that this binary can.
-    pub const NEWEST: ClusterVersion = ClusterVersion::V5;
+    pub const NEWEST: ClusterVersion = ClusterVersion::V6;
     /// The lowest that this binary still works at.
     pub const OLDEST: ClusterVersion = ClusterVersion::V1;
     /// The highest that a release supports. The fixtures of it and of everything below never change.

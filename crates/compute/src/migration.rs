@@ -161,6 +161,8 @@ impl VmRecord {
 
 /// Begins a move. The caller has checked that the VM and the target allow it.
 pub fn begin(vm: &mut VmRecord, id: u64, from: NodeId, to: NodeId, now: Wall) -> Outcome {
+    assert!(vm.is_on(from) && from != to, "VM {} is to move from node {from} to {to}: {:?}", vm.name, vm.assignment);
+    assert_eq!(vm.moving_to(), None, "the guest of VM {} is copied to one node at a time", vm.name);
     let failed_on = vm.migration().map(|earlier| earlier.failed_on.clone()).unwrap_or_default();
     let guest = vm.start_id();
     let migration = Migration { id, guest, from, to, stage: Stage::Copying, began: now, changed: now, failed_on };
@@ -197,6 +199,7 @@ pub fn report(vm: &mut VmRecord, node: NodeId, id: u64, report: &MigrationReport
         _ => return decided(vm),
     };
     if stage == Stage::Committed {
+        assert!(vm.is_on(migration.from), "the guest of VM {} has another owner than its move's source", vm.name);
         commit(vm, node, id);
     }
     if let Some(migration) = vm.migration_mut() {

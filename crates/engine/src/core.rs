@@ -344,6 +344,7 @@ impl NodeCore {
                     marks.into_iter().for_each(mark);
                 }
             }
+            Action::Outlive { group, removed } => self.replicas.raft.outlive(group, removed),
             Action::Effect(effect) => self.effects.push(effect),
             Action::LookAtPartitions => self.partitions_due = true,
             Action::Fail(reason) => self.fatal(reason),

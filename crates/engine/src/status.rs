@@ -264,6 +264,10 @@ impl NodeCore {
             tier: self.replicas.tier_view(id).map(Box::new),
             bytes: self.replicas.retained_bytes(id),
             volume: group.as_volume().map(|it| Box::new(it.replica.status())),
+            missed_by_queues: partition
+                .and_then(|it| it.state.share_groups().filter(|_| group.active))
+                .map(|groups| BTreeMap::from_iter(groups.missed().map(|(name, missed)| (name.clone(), missed))))
+                .filter(|missed| !missed.is_empty()),
             lost_in_wal: partition.and_then(|it| it.lost_in_wal.first().copied()),
             lost: partition.filter(|it| !it.lost.is_empty()).map(|it| it.lost.values().copied().collect()),
         }

@@ -75,6 +75,11 @@ pub(crate) enum Action {
         /// Reached if Raft takes it.
         marks: Vec<Mark>,
     },
+    /// The other of a group's two voters is gone for good.
+    Outlive {
+        group: GroupId,
+        removed: ReplicaId,
+    },
     Effect(Effect),
     /// Replicas here may have to be born, recovered or removed.
     LookAtPartitions,

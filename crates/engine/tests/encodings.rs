@@ -20,6 +20,7 @@ use wire::RaftTiming;
 const V1: ClusterVersion = ClusterVersion::V1;
 const V2: ClusterVersion = ClusterVersion::V2;
 const V3: ClusterVersion = ClusterVersion::V3;
+const V6: ClusterVersion = ClusterVersion::V6;
 
 #[test]
 fn requests() {
@@ -103,6 +104,7 @@ fn status() -> NodeStatus {
         high_watermark: Some(-1),
         lost: None,
         lost_in_wal: None,
+        missed_by_queues: None,
         volume: None,
         bytes: None,
     };
@@ -273,7 +275,7 @@ fn calls_of_volumes() {
 }
 
 #[test]
-fn partitions_of_version_5() {
+fn partitions_since_version_5() {
     use stream::PartitionCommand;
     use stream::mirror::MirrorState;
     use stream::tier::{Tier, TierCommand, TierStatus};
@@ -289,8 +291,12 @@ fn partitions_of_version_5() {
         pending_bytes: 3,
         unlisted_bytes_min: 4,
         now: Some(base::Wall(5)),
+        local: None,
     };
     fixtures.value(V5, "tier-status", &status);
+    fixtures.value(V6, "Promote", &PartitionCommand::Promote);
+    let local = Some(stream::tier::LocalRecords { start: 6, expendable_below: 7 });
+    fixtures.value(V6, "tier-status-with-local", &TierStatus { local, ..status });
     let view = engine::TierView { local_start_offset: 1, end_offset: 2, bytes: 3, pending_bytes: 4 };
     fixtures.value(V5, "tier-view", &view);
     let group = GroupView {
@@ -300,9 +306,22 @@ fn partitions_of_version_5() {
         ..self::status().groups.remove(0)
     };
     fixtures.value(V5, "group-view", &group);
-    let progress =
-        coordinator::share::Progress { topic: "topic".into(), next: 1, pending: Vec::new(), topic_partitions: Some(2) };
+    let progress = coordinator::share::Progress {
+        topic: "topic".into(),
+        next: 1,
+        pending: Vec::new(),
+        topic_partitions: Some(2),
+        missed: None,
+    };
     fixtures.value(V5, "share-progress", &progress);
+    let missed = coordinator::share::Missed { count: 3, at: base::Wall(4) };
+    fixtures.value(
+        V6,
+        "share-progress-with-missed",
+        &coordinator::share::Progress { missed: Some(missed), ..progress },
+    );
+    let missed_by_queues = Some([("group".into(), missed)].into());
+    fixtures.value(V6, "group-view-with-missed", &GroupView { missed_by_queues, ..group });
     fixtures.finish();
 }
 
@@ -352,9 +371,18 @@ fn tiers() {
     fixtures.value(since, "Tier", &Tier { revision: 4, since: Some(2), start: 1, pieces: vec![piece] });
     fixtures.value(since, "Block", &Block { batches: vec!["batch".into()], aborted: Vec::new() });
     fixtures.value(since, "Request", &TierRequest::Add(Box::new(piece)));
+    let rewind = stream::tier::Rewind { revision: 4, offset: 2, remainder: Some(piece) };
+    fixtures.value(V6, "Request:Offload", &TierRequest::Offload(2));
+    fixtures.value(V6, "Request:Rewind", &TierRequest::Rewind(Box::new(rewind)));
     fixtures.each(
-        |_| since,
-        &[TierCommand::Begin(2), TierCommand::Add(piece), TierCommand::Offload(2, 3), TierCommand::End],
+        |command| if matches!(command, TierCommand::Rewind(_)) { V6 } else { since },
+        &[
+            TierCommand::Begin(2),
+            TierCommand::Add(piece),
+            TierCommand::Offload(2, 3),
+            TierCommand::End,
+            TierCommand::Rewind(rewind),
+        ],
     );
     fixtures.finish();
 }

@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use guest_protocol::PROTOCOL_WITH_CALLS;
+use guest_protocol::PROTOCOL_WITH_VOLUME_USE;
 use rustix::mount::{MountFlags, mount};
 use wire::agent::{AGENT_PORT_NAME, AgentHello};
 
@@ -62,7 +62,7 @@ pub fn hello() -> AgentHello {
     let info = rustix::system::sysinfo();
     let memory = u128::from(info.totalram) * u128::from(info.mem_unit);
     AgentHello {
-        protocol: PROTOCOL_WITH_CALLS,
+        protocol: PROTOCOL_WITH_VOLUME_USE,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         boot_id: read_line("/proc/sys/kernel/random/boot_id"),
         kernel: read_line("/proc/sys/kernel/osrelease"),

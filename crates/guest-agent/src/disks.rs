@@ -11,7 +11,7 @@ use rustix::mount::MountFlags;
 
 use crate::error::{Context, Error};
 use crate::threads::poll_for;
-use crate::{boot, sys};
+use crate::{boot, overlay_disk, sys};
 
 /// How long the kernel may take to notice a disk, or its new size.
 pub const NOTICED_WITHIN: Duration = Duration::from_secs(10);
@@ -50,10 +50,14 @@ pub fn mount(serial: &str, path: &str, read_only: bool) -> Result<File, Error> {
     // Disks are sparse files, so their inode tables need no zeroing, and deleted files give their space back.
     match rustix::mount::mount(&device, path, "ext4", flags, c"noinit_itable,discard") {
         // The journal cannot be replayed on a read-only disk.
-        Err(Errno::ROFS) if read_only => rustix::mount::mount(&device, path, "ext4", flags, c"noload").cannot(&what)?,
+        Err(Errno::ROFS) if read_only => {
+            let view = overlay_disk::create(serial, &device)
+                .map_err(|error| Error::NeedsReplay { path: path.to_owned(), error })?;
+            rustix::mount::mount(view, path, "ext4", flags, c"noinit_itable").cannot(&what)?;
+        }
         Err(Errno::NODEV) => return Err(Error::NoExt4 { serial: serial.to_owned(), path: path.to_owned() }),
         // A whole system has restarted its agent.
-        Err(Errno::BUSY) if is_mounted() => {}
+        Err(Errno::BUSY) if is_mounted() || overlay_disk::covers(&device) => {}
         outcome => outcome.cannot(&what)?,
     }
     let top = File::open(path).cannot(&what)?;

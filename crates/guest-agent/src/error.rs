@@ -28,6 +28,11 @@ pub enum Error {
     #[error("muster's modprobe only loads modules, and without parameters")]
     ModprobeUsage,
 
+    #[error(
+        "the volume on {path} was not unmounted, and its newest files cannot be read without the kernel modules loop and \
+         dm_snapshot ({error}); attach it once without `:ro`, or get a kernel with `muster image fetch-kernel DIR`"
+    )]
+    NeedsReplay { path: String, error: io::Error },
     #[error("the volume is not mounted")]
     NotMounted,
     #[error("the file system is no longer frozen: the time limit has passed")]

@@ -30,6 +30,7 @@ mod modules;
 mod namespaces;
 mod network;
 mod new_volume;
+mod overlay_disk;
 mod port;
 mod power;
 mod program;

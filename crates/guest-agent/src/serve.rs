@@ -75,6 +75,7 @@ fn answer(request: Request) -> Result<Answer, Refusal> {
         Request::Watch { seen, log_offset } => return program::watch(&seen, log_offset),
         Request::Command { id, action } => return commands::act(id, action),
         Request::Uptime => return Ok(Answer::Uptime { us: clock::uptime_us() }),
+        Request::VolumeUse => return Ok(Answer::VolumeUse(volumes::percentages_used())),
         Request::Setup(setup) => setup::apply(*setup),
         Request::Stop { grace_ms } => power::shut_down(power::HOST_ASKS, Duration::from_millis(grace_ms)),
         Request::SetClock { earliest_us, latest_us } => clock::set(earliest_us, latest_us)?,

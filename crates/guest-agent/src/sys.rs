@@ -7,6 +7,7 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::os::fd::AsRawFd;
 use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
 use std::process::Command;
 
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
@@ -17,6 +18,19 @@ use crate::users::User;
 const FIFREEZE: libc::Ioctl = 0xc004_5877;
 const FITHAW: libc::Ioctl = 0xc004_5878;
 const EXT4_IOC_RESIZE_FS: libc::Ioctl = 0x4008_6610;
+
+/// From linux/loop.h.
+const LOOP_SET_FD: libc::Ioctl = 0x4c00;
+const LOOP_CTL_GET_FREE: libc::Ioctl = 0x4c82;
+
+/// From linux/dm-ioctl.h.
+#[derive(Clone, Copy)]
+#[repr(u32)]
+pub enum MapperRequest {
+    Create = 0xc138_fd03,
+    Resume = 0xc138_fd06,
+    LoadTable = 0xc138_fd09,
+}
 
 /// From linux/random.h.
 const RNDRESEEDCRNG: libc::Ioctl = 0x5207;
@@ -89,6 +103,25 @@ pub fn thaw(file_system: &File) -> io::Result<()> {
 pub fn resize_ext4(file_system: &File, blocks: u64) -> io::Result<()> {
     // SAFETY: the request reads one u64.
     check(unsafe { libc::ioctl(file_system.as_raw_fd(), EXT4_IOC_RESIZE_FS, &raw const blocks) })
+}
+
+/// Returns a loop device for the file.
+pub fn attach_loop(file: &File) -> io::Result<PathBuf> {
+    let control = File::open("/dev/loop-control")?;
+    // SAFETY: the request ignores its argument.
+    let number = unsafe { libc::ioctl(control.as_raw_fd(), LOOP_CTL_GET_FREE, 0) };
+    check(number)?;
+    let path = PathBuf::from(format!("/dev/loop{number}"));
+    let device = File::options().read(true).write(true).open(&path)?;
+    // SAFETY: the argument is a descriptor.
+    check(unsafe { libc::ioctl(device.as_raw_fd(), LOOP_SET_FD, file.as_raw_fd()) }).map(|()| path)
+}
+
+/// `message` is a `dm_ioctl` with its data, and gets the answer.
+pub fn ask_mapper(control: &File, request: MapperRequest, message: &mut [u8]) -> io::Result<()> {
+    assert_eq!(message[12..16], (message.len() as u32).to_ne_bytes(), "a message states its size");
+    // SAFETY: the kernel reads and writes only as many bytes as the message states.
+    check(unsafe { libc::ioctl(control.as_raw_fd(), request as libc::Ioctl, message.as_mut_ptr()) })
 }
 
 pub fn bring_up(interface: &str, address: Ipv4Addr, netmask: Ipv4Addr) -> io::Result<()> {

@@ -66,6 +66,16 @@ pub fn grow(index: u32, bytes: u64) -> Result<(), Error> {
     disks::grow(&top.cannot("open the volume")?, size)
 }
 
+pub fn percentages_used() -> Vec<(String, u8)> {
+    let percent = |used: u64, free: u64| (used * 100).div_ceil((used + free).max(1)) as u8;
+    let one = |mounted: &Mounted| {
+        let space = rustix::fs::fstatvfs(&mounted.top).ok().filter(|_| !mounted.volume.read_only)?;
+        let of_blocks = percent(space.f_blocks - space.f_bfree, space.f_bavail);
+        Some((mounted.volume.path.clone(), of_blocks.max(percent(space.f_files - space.f_ffree, space.f_ffree))))
+    };
+    MOUNTED.lock().iter().filter_map(one).collect()
+}
+
 /// Makes everything durable that was written to the volumes.
 pub fn sync_all() -> Result<(), Error> {
     // The lock is not held while the disks work: a snapshot may have to thaw one meanwhile.

@@ -72,6 +72,9 @@ pub enum Request {
     Halt,
     #[n(10)]
     Continue,
+    /// [`Answer::VolumeUse`].
+    #[n(11)]
+    VolumeUse,
 }
 
 /// What is done with a command.
@@ -158,6 +161,9 @@ pub enum Answer {
         #[n(2)]
         exit_code: Option<i32>,
     },
+    /// For the path of each writable volume, the percentage of its space or of its inodes that is used, whichever is more.
+    #[n(5)]
+    VolumeUse(#[n(0)] Vec<(String, u8)>),
 }
 
 /// How far the VM's program has come. Each field is set once.

@@ -22,6 +22,8 @@ pub use window::{Chunk, Window};
 
 /// An agent whose hello names at least this protocol answers calls.
 pub const PROTOCOL_WITH_CALLS: u32 = 2;
+/// From this protocol on, it knows [`Request::VolumeUse`].
+pub const PROTOCOL_WITH_VOLUME_USE: u32 = 3;
 
 /// As the first word of a command, this stands for the agent's own binary: `pack PATH` or `unpack PATH NAME`.
 pub const AGENT_COMMAND: &str = "muster-agent";

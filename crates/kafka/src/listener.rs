@@ -1,6 +1,7 @@
 //! The listening socket and its connections.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -101,6 +102,7 @@ pub(crate) struct Shared {
     pub(crate) config: ListenerConfig,
     pub(crate) directory: Directory,
     /// How many ids this process has given to idempotent producers: see [`engine::producer_id`].
+    /// It begins at random, because a node that comes back from an old copy of its disk gets the same sessions again.
     pub(crate) producer_ids_given: AtomicU64,
     /// Members of consumer groups that may wait for others.
     pub(crate) group_waits: Arc<Semaphore>,
@@ -141,7 +143,7 @@ impl Listener {
             config,
             directory: Directory::default(),
             share_sessions: Default::default(),
-            producer_ids_given: AtomicU64::new(0),
+            producer_ids_given: AtomicU64::new(RandomState::new().hash_one(()) >> 33),
             group_waits: Arc::new(Semaphore::new(GROUP_WAITS_MAX)),
             requests: Pool::new(KAFKA_REQUESTS_BYTES_MAX, requests),
             responses: Pool::new(KAFKA_RESPONSES_BYTES_MAX, responses),

@@ -214,10 +214,8 @@ impl Metadata {
         let assigned = self.partitions.values().filter(|it| it.assignment.is_some()).map(|it| it.group);
         for group in assigned.collect::<Vec<_>>() {
             let partition = &self.partitions[&group];
-            if partition
-                .balancing()
-                .is_some_and(|(it, _)| !it.from.iter().chain(&it.to).all(|node| self.takes_replicas(*node)))
-            {
+            let is_well = |node: &NodeId| self.takes_replicas(*node) && !self.is_ailing(group, *node);
+            if partition.balancing().is_some_and(|(it, _)| !it.from.iter().chain(&it.to).all(is_well)) {
                 self.partitions[&group].stop_balancing();
             }
             self.settle_assignment(group);

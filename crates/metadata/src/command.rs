@@ -608,6 +608,14 @@ pub enum Command {
         #[n(0)]
         change: crate::tiers::TierChange,
     },
+    /// A node's condition has changed.
+    #[n(164)]
+    ReportNode {
+        #[n(0)]
+        node: NodeId,
+        #[n(1)]
+        condition: crate::NodeCondition,
+    },
     /// Creates or deletes a webhook, or records its progress.
     #[n(131)]
     ChangeWebhook {

@@ -123,6 +123,7 @@ impl Metadata {
     pub(crate) fn record_departure(&mut self, context: Context, member: &wire::Member) {
         let node = member.node;
         self.nodes.remove(&node);
+        self.conditions.remove(&node);
         self.forget_image_copies(node);
         let name = member.name.clone();
         self.departed.insert(node, DepartedNode { node, name, endpoint: member.address.endpoint, at: context.now });

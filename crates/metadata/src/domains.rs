@@ -84,7 +84,7 @@ impl Metadata {
     pub fn spreads_better_on(&self, partition: &PartitionRecord, node: NodeId) -> bool {
         let replicas = &partition.replicas;
         let settled = replicas.iter().all(|r| r.voter && !r.retired && self.holds(r.node));
-        if !self.takes_replicas(node) || !settled || replicas.len() != self.replica_target(partition) {
+        if !self.can_take(node, partition) || !settled || replicas.len() != self.replica_target(partition) {
             return false;
         }
         if partition.assignment.is_some() || replicas.iter().any(|r| r.node == node) {

@@ -23,6 +23,7 @@ mod broker_settings;
 mod circles;
 pub mod cluster_settings;
 mod command;
+mod conditions;
 mod coordinators;
 mod departures;
 mod domains;
@@ -79,6 +80,7 @@ pub use backups::{
 pub use beam::{Attachment, BeamChange, BeamEvent, BeamSettings, BeamTls, samples_topic};
 pub use broker_settings::BrokerSettings;
 pub use command::*;
+pub use conditions::{Need, NodeCondition, Unfit};
 pub use coordinators::CoordinatorKind;
 pub use domains::{Domain, ZONE_LABEL, crowding, spread};
 pub use events::{EVENTS, FIELDS};

@@ -77,6 +77,11 @@ impl Metadata {
         if vm.is_moving() {
             return Err(MoveObstacle::Passing("it is moving already".into()));
         }
+        // QEMU halts a guest only after its writes have ended, and it would stay halted until then.
+        if let Some(volume) = self.volumes_of(vm).find(|it| it.group().is_some_and(|group| self.waits_for_space(group)))
+        {
+            return Err(MoveObstacle::Passing(format!("volume {} waits for space on its nodes", volume.name)));
+        }
         let target = self.choose_target(vm, wanted, hosts).map_err(MoveObstacle::Lasting)?;
         for volume in self.volumes_of(vm) {
             if let Some(change) = volume.change() {
@@ -198,10 +203,20 @@ impl Metadata {
             _ => match self.migration_target(vm, None, hosts) {
                 Ok(target) => return DrainFate::Moves(target),
                 Err(MoveObstacle::Passing(reason)) => return DrainFate::Waits(reason),
-                Err(MoveObstacle::Lasting(reason)) => reason,
+                Err(MoveObstacle::Lasting(reason)) => match self.silent_target(vm, hosts) {
+                    Some(node) => return DrainFate::Waits(format!("{} does not answer", self.member_name(node))),
+                    None => reason,
+                },
             },
         };
         DrainFate::Unmovable(reason)
+    }
+
+    /// A node that could take the guest if it answered. The wait for it ends when it counts as lost.
+    fn silent_target(&self, vm: &VmRecord, hosts: &[Host]) -> Option<NodeId> {
+        let silent = hosts.iter().filter(|host| !host.reachable && self.takes_replicas(host.node));
+        let returned = Vec::from_iter(silent.map(|host| Host { reachable: true, ..host.clone() }));
+        self.choose_target(vm, None, &returned).ok().filter(|_| !planted(Plant::DrainTakesSilenceAsFinal))
     }
 
     pub(crate) fn move_vm(&mut self, context: Context, guest: StartId, change: &MoveChange) -> Applied {

@@ -73,8 +73,22 @@ impl Metadata {
     pub fn is_movable(&self, partition: &PartitionRecord) -> bool {
         (partition.assignment.is_none() || planted(Plant::BalanceMovesAssigned))
             && partition.replicas.iter().all(|it| it.voter && !it.retired && self.takes_replicas(it.node))
+            && !partition.replicas.iter().any(|it| self.is_ailing(partition.group, it.node))
             && partition.replicas.len() == self.replica_target(partition)
             && self.volume_of(partition).is_none_or(|volume| volume.task.is_none())
+    }
+
+    /// Whether the nodes that get a replica or the leadership can take it.
+    fn can_move_to(&self, partition: &PartitionRecord, wanted: &Move) -> bool {
+        let leader = wanted.to.first().copied().filter(|node| wanted.from.first() != Some(node));
+        wanted.arrivals().all(|node| self.can_take(node, partition))
+            && leader.is_none_or(|node| self.can_lead(node, partition))
+    }
+
+    /// A leader serves all reads, also those from the store.
+    #[must_use]
+    pub fn can_lead(&self, node: NodeId, partition: &PartitionRecord) -> bool {
+        self.unfitness(node, self.need_of(partition)) != Some(crate::Unfit::LacksStore)
     }
 
     /// Whether replicas are spread over the zones at least as well after a move as before it.
@@ -95,6 +109,7 @@ impl Metadata {
             && self.is_movable(partition)
             && partition.nodes() == *from
             && from.len() == to.len()
+            && self.can_move_to(partition, wanted)
             && self.keeps_spread(from, to))
         {
             return refuse(ErrorCode::FailedPrecondition, format!("the plan for group {group} is out of date"));

@@ -67,9 +67,12 @@ impl Metadata {
         let stays = |node| if is_drained { self.takes_replicas(node) } else { self.holds(node) };
         let mut counted: Vec<ReplicaRecord> =
             partition.replicas.iter().filter(|r| !r.retired && stays(r.node)).copied().collect();
+        if self.sheds_ailing(partition, &counted, target) {
+            counted.retain(|r| !self.is_ailing(partition.group, r.node));
+        }
         // Of too many (a lost node came back) the newest goes, and first those that do not vote yet; but where two share a
         // failure domain and there is another one, one of the two.
-        counted.sort_by_key(|r| (!r.voter, r.replica));
+        counted.sort_by_key(|r| (self.is_ailing(partition.group, r.node), !r.voter, r.replica));
         let counted: Vec<_> = counted.iter().map(|r| (*r, self.domain_of(r.node))).collect();
         let mut keep = spread(&counted, target);
         keep.sort_by_key(|r| (!r.voter, r.replica));
@@ -82,6 +85,15 @@ impl Metadata {
         let missing = target.saturating_sub(keep.len());
         let blocked = self.blocked(partition, missing, &[]);
         ReplicaPlan { voters: keep.len() + missing - blocked, missing, blocked, keep, spare }
+    }
+
+    /// Whether a volume does without its ailing replicas: it has enough others, or can replace those that are full.
+    fn sheds_ailing(&self, partition: &PartitionRecord, counted: &[ReplicaRecord], target: usize) -> bool {
+        let well = counted.iter().filter(|replica| !self.is_ailing(partition.group, replica.node)).count();
+        let has_full = || counted.iter().any(|replica| self.is_replica_full(partition.group, replica.node));
+        let is_free = |node: &&NodeId| partition.replica_on(**node).is_none() && self.can_take(**node, partition);
+        well < counted.len()
+            && (well >= target || has_full() && well + self.nodes.keys().filter(is_free).count() >= target)
     }
 
     /// How many of `missing` replicas, which are not for the `reserved` nodes, have to wait for a retired one to go.

@@ -10,7 +10,7 @@ use base::{ClusterVersion, GroupId, Mesh, NodeId};
 use itertools::Itertools;
 
 use crate::domains::spread;
-use crate::{Metadata, NodeLifecycle, ReplicaIndex};
+use crate::{Metadata, Need, NodeLifecycle, ReplicaIndex, Unfit};
 
 /// With one copyset, a repair could read from too few nodes, and load could not be evened out.
 const COPYSETS_PER_NODE: usize = 2;
@@ -24,20 +24,28 @@ impl Metadata {
 
     /// The nodes of a new partition, spread over the failure domains, with the preferred leader first. Silent nodes get no
     /// replica, or the group might never have a majority: it gets its other replicas when there is somebody to have them.
-    pub(crate) fn place_partition(&mut self, count: usize, group: GroupId, silent: &[NodeId]) -> Vec<NodeId> {
+    pub(crate) fn place_partition(
+        &mut self,
+        count: usize,
+        group: GroupId,
+        silent: &[NodeId],
+        need: Need,
+    ) -> Vec<NodeId> {
         self.replica_index.follow(&self.nodes, &self.partitions);
         let index = &self.replica_index;
-        let copysets = self.is_large().then(|| Copysets::new(self, count, silent));
-        let mut nodes = copysets.and_then(|it| it.choose()).unwrap_or_else(|| self.emptiest_nodes(count, silent));
+        let unfit = self.conditions.keys().filter(|node| self.unfitness(**node, need) > Some(Unfit::Tight));
+        let avoided = Vec::from_iter(silent.iter().chain(unfit).copied());
+        let copysets = self.is_large().then(|| Copysets::new(self, count, &avoided));
+        let mut nodes = copysets.and_then(|it| it.choose()).unwrap_or_else(|| self.emptiest_nodes(count, silent, need));
         // Whoever leads least comes first; ties rotate with the group.
         nodes.sort_unstable_by_key(|node| {
-            (!self.takes_replicas(*node), index.first_places(*node), (node.0 + group.0) % 64, *node)
+            (self.unfitness(*node, need), index.first_places(*node), (node.0 + group.0) % 64, *node)
         });
         nodes
     }
 
-    /// The nodes with the fewest replicas. Those that drain or are lost are taken only where there are no others.
-    fn emptiest_nodes(&self, count: usize, silent: &[NodeId]) -> Vec<NodeId> {
+    /// The nodes with the fewest replicas. Unfit ones are taken only where there are no others.
+    fn emptiest_nodes(&self, count: usize, silent: &[NodeId], need: Need) -> Vec<NodeId> {
         let staying = || self.staying().map(|node| node.member.node);
         let mut nodes: Vec<NodeId> = staying().filter(|node| !silent.contains(node)).collect();
         if nodes.is_empty() {
@@ -45,12 +53,12 @@ impl Metadata {
         }
         let index = &self.replica_index;
         nodes.sort_by_cached_key(|node| {
-            (!self.takes_replicas(*node), index.replicas(*node), index.first_places(*node), *node)
+            (self.unfitness(*node, need), index.replicas(*node), index.first_places(*node), *node)
         });
-        let welcome = nodes.iter().filter(|node| self.takes_replicas(**node)).count();
-        if welcome >= count {
-            nodes.truncate(welcome);
-        }
+        // A sparse volume may never need its size, so zones count for more than that.
+        let worst =
+            nodes.iter().take(count).filter_map(|node| self.unfitness(*node, need)).fold(Unfit::Tight, Ord::max);
+        nodes.retain(|node| self.unfitness(*node, need) <= Some(worst));
         let candidates: Vec<_> = nodes.iter().map(|node| (*node, self.domain_of(*node))).collect();
         spread(&candidates, count)
     }

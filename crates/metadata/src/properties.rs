@@ -50,6 +50,7 @@ fn link_properties(change: &LinkChange) -> Properties {
         }
         LinkChange::Step(_, LinkStep::AddAcls(_)) => row(since, UNBOUNDED, Refuse, &[GrantsAccess]),
         LinkChange::Step(_, LinkStep::Missed(..) | LinkStep::Obstacles(_)) => row(since, BOUNDED, Refuse, &[]),
+        LinkChange::Step(_, LinkStep::Listed) => row(ClusterVersion::V6, BOUNDED, Accept, &[]),
         LinkChange::Promote { .. } | LinkChange::Delete | LinkChange::Step(..) => row(since, BOUNDED, Accept, &[]),
     }
 }
@@ -406,6 +407,9 @@ impl Command {
             },
 
             Command::ChangeLink { change, .. } => link_properties(change),
+            Command::ReportNode { .. } | Command::ChangeTiers { change: crate::tiers::TierChange::Use(_) } => {
+                row(ClusterVersion::V6, BOUNDED, Accept, &[])
+            }
             Command::Balance { .. } | Command::ChangeTiers { .. } => row(ClusterVersion::V5, BOUNDED, Accept, &[]),
 
             // Schemas, alerts, webhooks and Erlang clusters.

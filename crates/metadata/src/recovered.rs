@@ -95,6 +95,9 @@ impl Metadata {
         state.access.remove_tokens(|_, token| token.holder.is_invitation());
         // No throttle is to hold up the new replicas.
         state.broker_settings.clear();
+        state.conditions.clear();
+        // Partitions may have gone further than this state.
+        std::sync::Arc::make_mut(&mut state.tiers).is_unused = None;
         state.sessions.clear();
         // Published already, under the producer before this one.
         state.trim_outbox(survival.published);

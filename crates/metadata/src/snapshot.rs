@@ -135,6 +135,8 @@ struct Snapshot {
     links: Option<BTreeMap<String, crate::links::LinkRecord>>,
     #[n(73)]
     tiers: Option<crate::tiers::Tiers>,
+    #[n(75)]
+    conditions: Option<BTreeMap<NodeId, crate::NodeCondition>>,
     #[n(74)]
     predates_balancing: Option<bool>,
     #[n(40)]
@@ -195,6 +197,7 @@ impl Metadata {
             webhooks,
             links,
             tiers,
+            conditions,
             predates_balancing,
             apps,
             jobs,
@@ -247,6 +250,7 @@ impl Metadata {
             secrets: optional_table(secrets),
             webhooks: optional_table(webhooks),
             links: optional_table(links),
+            conditions: Some(conditions.clone().into_iter().collect()).filter(|_| !conditions.is_empty()),
             tiers: Some(crate::tiers::Tiers::clone(tiers)).filter(|it| *it != Default::default()),
             predates_balancing: predates_balancing.then_some(true),
             vms: table(vms),
@@ -342,6 +346,7 @@ impl From<Snapshot> for Metadata {
             webhooks,
             links,
             tiers,
+            conditions,
             predates_balancing,
             images,
             image_copies,
@@ -382,6 +387,7 @@ impl From<Snapshot> for Metadata {
             secrets: secrets.into_iter().flatten().collect(),
             webhooks: webhooks.into_iter().flatten().collect(),
             links: links.into_iter().flatten().collect(),
+            conditions: conditions.into_iter().flatten().collect(),
             tiers: tiers.unwrap_or_default().into(),
             predates_balancing: predates_balancing.unwrap_or(false),
             vms: vms.into_iter().collect(),

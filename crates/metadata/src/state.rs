@@ -24,6 +24,7 @@ pub struct Metadata {
     pub revision_base: u64,
     pub backups: std::sync::Arc<crate::Backups>,
     pub nodes: OrdMap<NodeId, NodeRecord>,
+    pub conditions: OrdMap<NodeId, crate::NodeCondition>,
     pub alerts: OrdMap<crate::AlertKey, crate::AlertRecord>,
     /// By node; under `None` the defaults of all.
     pub broker_settings: OrdMap<Option<NodeId>, BrokerSettings>,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base::{ErrorCode, GroupId};
+use base::{ClusterVersion, ErrorCode, GroupId};
 use minicbor::{Decode, Encode};
 use stream::topic::{self, CLEANUP_POLICY, Compaction, DELETE_ON_DISABLE, REMOTE_STORAGE};
 
@@ -47,6 +47,9 @@ pub struct Tiers {
     /// The partitions of deleted topics, and whether their objects are removed. They stay listed while a late upload can arrive.
     #[n(2)]
     pub deleted: BTreeMap<GroupId, bool>,
+    /// It is `Some(true)` while no partition has listed an object in this store. Since cluster version 6.
+    #[n(3)]
+    pub is_unused: Option<bool>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -68,6 +71,9 @@ pub enum TierChange {
     /// Their late uploads are removed too.
     #[n(4)]
     Forget(#[n(0)] Vec<GroupId>),
+    /// A partition is about to list its first object in the store with this id. Since cluster version 6.
+    #[n(5)]
+    Use(#[n(0)] u64),
 }
 
 impl TopicRecord {
@@ -80,7 +86,33 @@ impl TopicRecord {
 impl Metadata {
     /// The topics that may have objects.
     pub fn topics_in_store(&self) -> impl Iterator<Item = &TopicRecord> {
-        self.topics.values().filter(|it| it.is_tiered() || self.tiers.disabled.contains_key(&it.name))
+        let visible = self.topics.values().filter(|it| it.is_tiered() || self.tiers.disabled.contains_key(&it.name));
+        visible.chain(self.staged_in_store())
+    }
+
+    /// A restore uploads while it fills its topics, because they may be larger than the disks.
+    fn staged_in_store(&self) -> impl Iterator<Item = &TopicRecord> {
+        let uploads = self.cluster_version >= ClusterVersion::V6 && self.tiers.store.is_some();
+        self.restoring().filter(|_| uploads).into_iter().flat_map(|it| &it.topics).filter(|it| it.is_tiered())
+    }
+
+    /// The topic whose settings decide about a partition's objects.
+    #[must_use]
+    pub fn tiering_topic(&self, group: GroupId) -> Option<&TopicRecord> {
+        let visible = self.topics.get(&self.partitions.get(&group)?.topic);
+        visible.or_else(|| self.staged_in_store().find(|topic| topic.partitions.contains(&group)))
+    }
+
+    /// Whether a store with another id can take the place of the present one.
+    #[must_use]
+    pub fn is_store_replaceable(&self) -> bool {
+        self.tiers.is_unused == Some(true) || self.check_store_unused(false).is_ok()
+    }
+
+    pub(crate) fn delete_staged_objects(&mut self, topic: &TopicRecord) {
+        if topic.is_tiered() && self.tiers.store.is_some() && self.cluster_version >= ClusterVersion::V6 {
+            Arc::make_mut(&mut self.tiers).deleted.extend(topic.partitions.iter().map(|group| (*group, false)));
+        }
     }
 
     /// Checks the settings of a new topic against the rules of tiering.
@@ -160,7 +192,7 @@ impl Metadata {
     /// If it has objects there.
     pub fn check_store_unused(&self, force: bool) -> Result<(), Refusal> {
         let Some(TierStore { location, .. }) = &self.tiers.store else { return Ok(()) };
-        let reason = match self.topics.values().find(|it| it.is_tiered()) {
+        let reason = match self.topics_in_store().find(|it| it.is_tiered()) {
             Some(topic) => {
                 format!("topic {} keeps records in {location}: delete it, or turn its {REMOTE_STORAGE} off", topic.name)
             }
@@ -181,8 +213,13 @@ impl Metadata {
         match change {
             TierChange::Configure(store) => {
                 self.check_secrets(store.secrets())?;
-                if tiers.store.replace(*store.clone()).is_some_and(|old| old.id != store.id) {
-                    self.check_store_unused(false)?;
+                if tiers.store.replace(*store.clone()).is_none_or(|old| old.id != store.id) {
+                    if tiers.is_unused != Some(true) {
+                        self.check_store_unused(false)?;
+                    }
+                    // After a recovery, partitions may have objects of which this state knows nothing.
+                    tiers.is_unused =
+                        (self.cluster_version >= ClusterVersion::V6 && self.recovery.is_none()).then_some(true);
                 }
             }
             TierChange::Remove { force } => {
@@ -190,6 +227,8 @@ impl Metadata {
                 // The partitions of disabled topics may still have to drop their lists.
                 tiers = Tiers { disabled: tiers.disabled, ..Tiers::default() };
             }
+            TierChange::Use(id) if tiers.store.as_ref().is_some_and(|store| store.id == *id) => tiers.is_unused = None,
+            TierChange::Use(_) => return refuse(ErrorCode::Busy, "the store was replaced during an upload"),
             TierChange::Emptied(topic, index) => tiers.disabled.retain(|name, at| (name, &*at) != (topic, index)),
             TierChange::Purged(groups) => {
                 groups.iter().for_each(|group| _ = tiers.deleted.entry(*group).and_modify(|it| *it = true))

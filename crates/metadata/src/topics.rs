@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use auth::limits::{AUDIT_RETENTION, AUDIT_RETENTION_BYTES};
 use base::limits::{ELASTIC_REPLICATION_FACTOR, TOPIC_NAME_BYTES_MAX, TOPIC_PARTITIONS_MAX};
-use base::{ClusterVersion, ErrorCode, GroupId, TopicId};
+use base::{ClusterVersion, ErrorCode, GroupId, NodeId, TopicId};
 use serde_json::json;
 use stream::topic::{self, RETENTION_BYTES, RETENTION_MS, TopicError};
 
@@ -348,13 +348,24 @@ impl Metadata {
         partition: u32,
         factor: usize,
     ) -> GroupId {
+        // The topic may be tiered later.
+        let need = crate::Need { mib: 0, uses_store: self.tiers.store.is_some() };
+        let nodes = self.place_partition(factor, GroupId(self.next.group + 1), context.silent, need);
+        self.create_group((topic, coordinates), partition, nodes)
+    }
+
+    pub(crate) fn create_group(
+        &mut self,
+        (topic, coordinates): (&str, Option<CoordinatorKind>),
+        partition: u32,
+        nodes: Vec<NodeId>,
+    ) -> GroupId {
         self.next.group += 1;
         let group = match topic.starts_with(crate::volumes::GROUP_PREFIX) {
             true => GroupId::of_volume(self.next.group),
             false => GroupId(self.next.group),
         };
-        let replicas: Vec<_> = self
-            .place_partition(factor, group, context.silent)
+        let replicas: Vec<_> = nodes
             .into_iter()
             .map(|node| ReplicaRecord { replica: self.next_replica(), node, voter: true, retired: false })
             .collect();

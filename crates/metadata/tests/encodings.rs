@@ -22,6 +22,7 @@ use crate::fixtures::Fixtures;
 const CRATE: &str = env!("CARGO_MANIFEST_DIR");
 const V1: ClusterVersion = ClusterVersion::V1;
 const V2: ClusterVersion = ClusterVersion::V2;
+const V6: ClusterVersion = ClusterVersion::V6;
 
 fn member(n: u8) -> Member {
     let address = NodeAddress { endpoint: EndpointId([n; 32]), ..NodeAddress::default() };
@@ -252,6 +253,15 @@ fn commands() -> Vec<Command> {
             wanted: Some(metadata::moves::Move { from: vec![node], to: vec![NodeId(9)], bytes: 5 }),
         },
         Command::ChangeTiers { change: metadata::tiers::TierChange::Configure(Box::default()) },
+        Command::ReportNode {
+            node,
+            condition: metadata::NodeCondition {
+                room_mib: Some(1),
+                lacks_store: true,
+                is_silent: true,
+                full_replicas: [(group, 2)].into(),
+            },
+        },
         Command::ChangeWebhook { name: name(), change: metadata::WebhookChange::Delete },
         Command::RemoveReplica { group, replica },
         Command::EvictVm { vm, epoch },
@@ -708,7 +718,10 @@ fn links() {
         registry_secret: Some("token".into()),
     });
     let source_id = base::TopicId([1; 16]);
-    let topics = [("a".into(), LinkedTopic { source_id, stopped: Some("why".into()), missed: None })].into();
+    let linked = LinkedTopic { source_id, stopped: Some("why".into()), missed: None, older_partitions: None };
+    let topics = [("a".into(), LinkedTopic { older_partitions: Some(2), ..linked.clone() })].into();
+    fixtures.value(V6, "Record:listed", &LinkRecord { topics, has_listed: Some(true), ..LinkRecord::default() });
+    let topics = [("a".into(), linked)].into();
     fixtures.value(
         since,
         "Record",
@@ -734,8 +747,9 @@ fn links() {
     };
     let group = base::GroupId(5);
     fixtures.each(
-        |_| since,
+        |step| if *step == LinkStep::Listed { V6 } else { since },
         &[
+            LinkStep::Listed,
             LinkStep::Topic(Box::new(copy)),
             LinkStep::AddAcls(Vec::new()),
             LinkStep::RemoveAcls(Vec::new()),
@@ -769,10 +783,16 @@ fn tiers() {
         TierChange::Emptied("topic".into(), 2),
         TierChange::Purged(vec![GroupId(3)]),
         TierChange::Forget(vec![GroupId(3)]),
+        TierChange::Use(1),
     ];
-    fixtures.each(|_| ClusterVersion::V5, &changes);
-    let tiers =
-        Tiers { store: Some(store), disabled: [("topic".into(), 2)].into(), deleted: [(GroupId(3), true)].into() };
+    fixtures.each(|change| Command::ChangeTiers { change: change.clone() }.since(), &changes);
+    let tiers = Tiers {
+        store: Some(store),
+        disabled: [("topic".into(), 2)].into(),
+        deleted: [(GroupId(3), true)].into(),
+        is_unused: None,
+    };
     fixtures.value(ClusterVersion::V5, "state", &tiers);
+    fixtures.value(V6, "state:unused", &Tiers { is_unused: Some(true), ..Tiers::default() });
     fixtures.finish();
 }

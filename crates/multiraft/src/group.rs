@@ -90,6 +90,8 @@ pub(crate) struct Group {
     pub(crate) reads: BTreeSet<Bytes>,
     dropped_reads: Vec<Bytes>,
     pub(crate) membership: Membership,
+    /// The crate was told that this voter is a learner (see [`crate::survivor`]).
+    pub(crate) outlived: Option<ReplicaId>,
     /// The crate was told that this replica is a learner although the snapshot's membership does not say so yet.
     self_added: bool,
     /// A transfer has put off the leader's look whether it is heard by a quorum.
@@ -146,6 +148,7 @@ impl Group {
             reads: BTreeSet::new(),
             dropped_reads: Vec::new(),
             membership: normalized(membership),
+            outlived: None,
             self_added: false,
             check_put_off: false,
             departed: BTreeSet::new(),
@@ -718,7 +721,7 @@ impl Group {
         mark_if(Mark::JointConsensusEntered, || change.steps.len() > 1);
         mark_if(Mark::JointConsensusLeft, || change.steps.is_empty());
         let me = ReplicaId(self.replica);
-        let mut membership = convert::membership(&state);
+        let mut membership = self.as_logged(convert::membership(&state), &change);
         self.self_added &= change.steps.iter().all(|step| step.replica != me);
         if self.self_added {
             membership.learners.retain(|id| *id != me);

@@ -40,6 +40,7 @@ mod many_learners;
 mod marks;
 mod membership;
 mod quiescence;
+mod survivor;
 #[cfg(test)]
 mod tests;
 
@@ -56,6 +57,7 @@ use groups::Groups;
 pub use membership::changed;
 use raft::eraftpb::{Message, MessageType};
 use raft::{ProgressState, SnapshotStatus, StateRole};
+pub use survivor::demotion;
 use wire::{Entry, EntryKind, MembershipChange, RaftMessage};
 
 /// All groups of which one node holds a replica.
@@ -167,6 +169,9 @@ impl MultiRaft {
         if quiescence::wakes(message.kind) {
             replica.wake();
         }
+        if replica.outlived == Some(message.from) {
+            return Ok(());
+        }
         replica.admit(&message, electable)?;
         replica.note_answer(&message);
         replica.step(message);
@@ -267,7 +272,8 @@ impl MultiRaft {
     ) -> Result<Proposed, ProposeError> {
         let replica = self.leading(group, term)?;
         let joint = !replica.membership.voters_outgoing.is_empty();
-        if replica.raw.raft.has_pending_conf() || (joint && !change.steps.is_empty()) {
+        let precedes_demotion = replica.outlived.is_some_and(|removed| change.steps != demotion(removed).steps);
+        if replica.raw.raft.has_pending_conf() || precedes_demotion || (joint && !change.steps.is_empty()) {
             mark(Mark::MembershipChangeBusy);
             return Err(ProposeError::Busy);
         }
@@ -333,6 +339,21 @@ impl MultiRaft {
         if let Some(replica) = self.touch(group) {
             replica.campaign_wanted = true;
         }
+    }
+
+    /// Lets this replica go on without the group's other voter, which must never take part again. Once it leads, the caller
+    /// proposes the [`demotion`] of that one. Nothing happens while a third replica may vote, so the caller repeats this.
+    pub fn outlive(&mut self, group: GroupId, removed: ReplicaId) {
+        if let Some(replica) = self.touch(group) {
+            replica.wake();
+            replica.outlive(removed);
+        }
+    }
+
+    /// Whether this replica counts only its own vote, and has not yet committed the [`demotion`] of the other voter.
+    #[must_use]
+    pub fn has_outlived(&self, group: GroupId) -> bool {
+        self.groups.get(group).is_some_and(|replica| replica.outlived.is_some())
     }
 
     /// Whether this node may campaign at all; `false` while its disk is stuck or full. Candidacies under way end, and

@@ -247,6 +247,15 @@ impl GroupLog {
         })
     }
 
+    /// The changes of the membership after this index. It is `None` unless all those entries are resident.
+    pub(crate) fn memberships_after(&self, index: u64, last_index: u64) -> Option<Vec<wire::MembershipChange>> {
+        let later = || self.resident.iter().filter(|entry| entry.index > index);
+        let changes = later().filter(|entry| entry.get_entry_type() != raft::eraftpb::EntryType::EntryNormal);
+        let changes =
+            changes.map(|entry| crate::convert::membership_change(&crate::convert::entry_from_raft(entry).data).ok());
+        (later().count() as u64 == last_index - index).then(|| changes.collect())?
+    }
+
     fn read_later(&self, low: u64, high: u64, bytes_max: u64, context: GetEntriesContext) -> raft::Error {
         let mut reads = self.reads.borrow_mut();
         if let Some(read) = reads.waiting.iter_mut().find(|read| read.low == low) {

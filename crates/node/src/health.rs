@@ -1,9 +1,14 @@
 //! This node's report on itself, from which the leader of `__meta` raises and clears alerts.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use base::{ErrorCode, Millis};
+use compute::VmRecord;
 use engine::{Reply, Request, RequestError, Target};
+use futures::future::join_all;
+use ports::limits::VOLUME_ALERT_CLEARED_PERCENT;
 use ports::{GetCertificate, GetHealth, GetHostReports, HealthReport, HostReports, Hosts};
 use runtime::Clock;
 use workers::{Attachments, Services};
@@ -14,6 +19,7 @@ use crate::handle::NodeHandle;
 const CORE_WITHIN: Millis = Millis(3_000);
 /// A report that takes longer is left out, so that the others reach `status` in time.
 const REPORT_WITHIN: Millis = Millis(1_000);
+const GUEST_WITHIN: Duration = Duration::from_millis(500);
 /// How many objects an alert about the disk names.
 const LARGEST_ITEMS: usize = 3;
 
@@ -23,6 +29,7 @@ pub(crate) struct Health {
     pub services: Services,
     pub attachments: Arc<Attachments>,
     pub vault: crate::vault::Vault,
+    pub vmm: Arc<vmm::Vmm>,
 }
 
 impl Health {
@@ -63,6 +70,10 @@ impl Health {
             beam_problems: self.attachments.problems(),
             tier: self.handle.tiers().map(|tiers| tiers.report()),
             expiring_secrets: operations::expiring_secrets(&self.handle.metadata(), &self.vault, Clock.now().wall),
+            filled_volumes: Some(self.filled_volumes().await),
+            missed_by_queues: Some(
+                status.groups.iter().flat_map(|view| view.missed_by_queues.clone()).flatten().collect(),
+            ),
             ..HealthReport::default()
         };
         let request = ports::GetFiles { with_journal: true };
@@ -74,5 +85,20 @@ impl Health {
             report.largest.truncate(LARGEST_ITEMS);
         }
         Ok(report)
+    }
+
+    async fn filled_volumes(&self) -> BTreeMap<String, u8> {
+        let state = self.handle.metadata();
+        let ask = |vm: VmRecord| async move {
+            let mounts = &vm.spec.options.as_ref()?.disks.volumes;
+            let guest = self.vmm.guest(vm.id).ok().filter(|_| mounts.iter().any(|mount| !mount.read_only))?;
+            let used = tokio::time::timeout(GUEST_WITHIN, guest.volume_use()).await.ok()?;
+            let filled = used.into_iter().filter(|(_, percent)| *percent >= VOLUME_ALERT_CLEARED_PERCENT);
+            let name_of = |path: &str| Some(mounts.iter().find(|mount| mount.path == path)?.name.clone());
+            Some(Vec::from_iter(filled.filter_map(|(path, percent)| Some((name_of(&path)?, percent.min(100))))))
+        };
+        let own = state.vms.values().filter(|vm| vm.assignment.is_some_and(|it| it.node == self.handle.me()));
+        let asked = Vec::from_iter(own.filter(|vm| state.volumes_of(vm).next().is_some()).cloned().map(ask));
+        join_all(asked).await.into_iter().flatten().flatten().collect()
     }
 }

@@ -27,5 +27,3 @@ pub const LATE_WRITE_WAIT: Millis = Millis(60_000);
 /// The requests of one NBD connection that run at once, and their bytes. Further ones wait in its socket.
 pub const NBD_REQUESTS_MAX: usize = 64;
 pub const NBD_BYTES_MAX: u64 = 4 << 20;
-/// Replicas of volumes take no new space on a disk with less than this free, which is left to topics and keys.
-pub const VOLUME_RESERVE_BYTES: u64 = 512 << 20;

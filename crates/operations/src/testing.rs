@@ -387,6 +387,7 @@ impl State {
             high_watermark: (group != GroupId::META).then_some(5),
             lost: None,
             lost_in_wal: None,
+            missed_by_queues: None,
             volume: group.is_volume().then(Box::default),
             bytes: None,
         }

@@ -7,6 +7,7 @@ use std::str::FromStr;
 use engine::Engines;
 
 use crate::mistake::Mistake;
+use crate::workloads::{Workload, Workloads};
 
 /// A kind of fault that the run may inject. All of them are inside what the design promises to survive; see the
 /// crate's documentation.
@@ -222,38 +223,7 @@ pub struct SimConfig {
     pub only: Option<BTreeSet<usize>>,
     /// Clients; two per node if `None`.
     pub clients: Option<usize>,
-    /// There is a compacted topic with clients of its own.
-    pub compaction: bool,
-    /// Clients contend for locks, too.
-    pub locks: bool,
-    /// There are transactional producers and consumer groups, too.
-    pub transactions: bool,
-    /// An operator moves and adds partitions, and throttles them.
-    pub reassignments: bool,
-    /// There are VMs with leases, and outages that outlast them.
-    pub failover: bool,
-    /// A user moves VMs live, and something fails at each step of a move. Not with `failover` or `background`.
-    pub moves: bool,
-    /// With `background`: its only users deploy an app and connect to it.
-    pub apps: bool,
-    /// With `background`: its only users visit an app that sleeps and scales, and write to its topic.
-    pub sleep: bool,
-    /// With `background`: its only users are the guests and the owner of a replicated volume.
-    pub volumes: bool,
-    /// The background work is that of a link, which follows a model of Kafka and is promoted.
-    pub links: bool,
-    /// The background work is that of the balancer.
-    pub balance: bool,
-    /// The background work is that of a tiered topic.
-    pub tiers: bool,
-    /// With `background`: its only users run jobs and read a share group.
-    pub batch: bool,
-    /// With `background`: nodes write their history, and its only user reads it and restarts a VM.
-    pub history: bool,
-    /// With `background`: nodes keep columns of all topics, and their only user compares them with the log.
-    pub queries: bool,
-    /// Nodes run their background work, and clients ask for backups, images, webhooks and the like.
-    pub background: bool,
+    pub workloads: Workloads,
     /// The run is the life of a [large cluster](crate::scale). Only the seed, the nodes and the mistake count.
     pub scale: bool,
     /// Bits flip in the records of all nodes at once, at different places.
@@ -268,6 +238,23 @@ impl SimConfig {
         Engines::new(self.engines - node % self.engines).expect("the configuration is within the limit")
     }
 
+    #[must_use]
+    pub fn has(&self, workload: Workload) -> bool {
+        self.workloads.contains(workload)
+    }
+
+    /// Whether nodes run their background work.
+    #[must_use]
+    pub fn runs_workers(&self) -> bool {
+        self.workloads.iter().any(Workload::needs_workers)
+    }
+
+    /// The same run with these workloads too.
+    #[must_use]
+    pub fn with(self, workloads: impl IntoIterator<Item = Workload>) -> Self {
+        SimConfig { workloads: self.workloads.iter().chain(workloads).collect(), ..self }
+    }
+
     /// Three nodes and every fault.
     #[must_use]
     pub fn new(seed: u64) -> Self {
@@ -279,22 +266,7 @@ impl SimConfig {
             faults: FaultSet::all(),
             only: None,
             clients: None,
-            compaction: false,
-            locks: false,
-            transactions: false,
-            reassignments: false,
-            failover: false,
-            moves: false,
-            apps: false,
-            sleep: false,
-            volumes: false,
-            links: false,
-            balance: false,
-            tiers: false,
-            batch: false,
-            history: false,
-            queries: false,
-            background: false,
+            workloads: Workloads::default(),
             scale: false,
             rot: false,
             plant: None,

@@ -91,13 +91,44 @@ impl World {
         noticed: Nanos,
         (back_in, with): (Option<Nanos>, Option<Successor>),
     ) -> bool {
-        if !self.takes_orders(node, 2) || !self.may_lose(node) {
+        if !(self.takes_orders(node, 2) && self.may_lose(node) || self.takes_orders(node, 1) && self.may_outlive(node))
+        {
             return false;
         }
         self.retire(node, "its machine is lost");
         self.nodes[node].order = Some(Order::Remove { back_in, with });
         self.queue.after(noticed, Ev::Operate { node });
         true
+    }
+
+    /// Whether every group goes on without the node once it is removed, also those in which it is one of two voters.
+    fn may_outlive(&self, node: NodeIx) -> bool {
+        let Some(state) = self.checks.commands.last() else { return false };
+        let id = self.nodes[node].id();
+        let is_settled =
+            |it: &SimNode| it.departed || it.runs() && it.recovered && it.order.is_none() && !it.disk.has_rotted;
+        let has_applied = |node: NodeId, group, index| {
+            let core = self.places.get(&node).and_then(|place| self.nodes[*place].core.as_ref());
+            core.and_then(|core| core.raft_status(group)).is_some_and(|status| status.applied >= index)
+        };
+        let voters = |group, nodes: Vec<NodeId>| {
+            let (index, voters) = self.checks.members.settled_voters(group)?;
+            nodes.into_iter().all(|node| has_applied(node, group, index)).then_some(voters)
+        };
+        let goes_on = |partition: &metadata::PartitionRecord| {
+            let is_complete =
+                |count| count >= 2 && count == partition.replicas.len() && count == state.replica_target(partition);
+            partition.assignment.is_none()
+                && voters(partition.group, partition.nodes()).is_some_and(|it| is_complete(it.len()))
+        };
+        let meta_voters = voters(GroupId::META, state.nodes.keys().copied().collect());
+        let spares_it = |voters: &std::collections::BTreeSet<_>| {
+            voters.len() >= 3 || !voters.contains(&state.nodes[&id].meta_replica)
+        };
+        self.formed()
+            && self.nodes.iter().all(is_settled)
+            && meta_voters.is_some_and(spares_it)
+            && state.partitions.values().all(goes_on)
     }
 
     /// A node is replaced, by one that asks to join now or has joined already. Whether that was possible.

@@ -26,6 +26,7 @@ use crate::node::Stage;
 use crate::queue::{Ev, NodeIx};
 use crate::time::{ms, us};
 use crate::watch::watch_event;
+use crate::workloads::Workload;
 use crate::world::{World, place};
 
 /// Events handed over before one flush.
@@ -213,7 +214,12 @@ impl World {
             self.fail(crate::rot::REPAIRED, format!("n{node}: {what}"));
         }
         let is_of_lost_file = self.nodes[node].lost_file.as_ref().is_some_and(|lost| what.contains(&lost.file.name()));
-        if damage && !is_of_lost_file && !self.nodes[node].disk.has_rotted {
+        let is_of_lost_index = self.nodes[node].lost_indexes.iter().any(|file| what.contains(&file.name()));
+        if is_of_lost_index && !self.nodes[node].disk.has_rotted && (what.contains("are lost") || what.contains("anew"))
+        {
+            self.fail(crate::rot::REPAIRED, format!("n{node}: {what}"));
+        }
+        if damage && !is_of_lost_file && !is_of_lost_index && !self.nodes[node].disk.has_rotted {
             self.fail("sound disks show no damage", format!("n{node}: {what}"));
         }
     }
@@ -356,7 +362,7 @@ impl World {
         let elections = &self.checks.elections;
         let (won, term) = (
             elections.won(group),
-            if self.cfg.volumes { elections.term_of(group) } else { elections.highest_term().1 },
+            if self.cfg.has(Workload::Volumes) { elections.term_of(group) } else { elections.highest_term().1 },
         );
         if self.cfg.faults.0.is_empty() && !self.cfg.rot && !self.cfg.breaks(Seam::LyingDisk) && (won > 1 || term > 2) {
             let what = format!("election number {won} in group {group}, highest term {term}, and nothing is wrong");

@@ -1,4 +1,4 @@
-//! Runs for as long as it is given, with ever other clusters, lengths and faults, and looks for rare states: a batch that
+//! Runs for as long as it is given, with ever other runs of the swarm, and looks for rare states: a batch that
 //! reached what few had reached is tried again with other seeds, longer and larger.
 
 use std::collections::BTreeMap;
@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use base::simulation::Mark;
 use base::{SplitMix64, hash64};
 
-use crate::config::{Fault, FaultSet, SimConfig};
+use crate::config::SimConfig;
 use crate::run::{Sweep, sweep};
 use crate::stats::Stats;
 
@@ -62,32 +62,10 @@ impl Explorer {
         if again {
             let like = self.promising[self.random.below(self.promising.len() as u64) as usize].clone();
             let seconds = (like.seconds + self.random.between(0, 20)).min(60);
-            let nodes = if self.random.chance(250_000) { (like.nodes + 1).min(5) } else { like.nodes };
+            let nodes = if self.random.chance(250_000) { (like.nodes + 1).min(7) } else { like.nodes };
             return SimConfig { seed, seconds, nodes, ..like };
         }
-        let nodes = [3, 3, 3, 5, 5, 4, 2, 1][self.random.below(8) as usize];
-        let seconds = self.random.between(5, 40);
-        SimConfig {
-            nodes,
-            seconds,
-            engines: [1, 1, 3, 4][(seed % 7 % 4) as usize],
-            faults: self.faults(),
-            compaction: seed % 5 < 2,
-            locks: seed.is_multiple_of(2),
-            transactions: seed.is_multiple_of(3),
-            background: seed % 11 < 3,
-            ..SimConfig::new(seed)
-        }
-    }
-
-    /// All faults, or a few that then come often.
-    fn faults(&mut self) -> FaultSet {
-        if self.random.chance(500_000) {
-            return FaultSet::all();
-        }
-        let count = self.random.between(2, 5);
-        let one = |random: &mut SplitMix64| Fault::ALL[random.below(Fault::ALL.len() as u64) as usize].0;
-        FaultSet((0..count).map(|_| one(&mut self.random)).collect())
+        SimConfig::of_swarm(seed)
     }
 }
 
@@ -106,7 +84,7 @@ mod tests {
         assert_ne!(drawn, configs(2));
         let distinct =
             |of: fn(&SimConfig) -> String| drawn.iter().map(of).collect::<std::collections::BTreeSet<_>>().len();
-        assert_eq!(distinct(|cfg| cfg.nodes.to_string()), 5);
+        assert_eq!(distinct(|cfg| cfg.nodes.to_string()), 7);
         assert!(distinct(|cfg| cfg.faults.to_string()) > 10);
     }
 }

@@ -15,6 +15,7 @@ use crate::node::{HOST_MEMORY_MIB, SimNode};
 use crate::queue::{Ev, NodeIx};
 use crate::requests::Outcome;
 use crate::time::{Nanos, ms};
+use crate::workloads::Workload;
 use crate::world::World;
 
 /// From the end of the faults until every node and partition accepts writes.
@@ -277,7 +278,11 @@ impl World {
                 if self.queue.now
                     > since
                         + CONVERGE
-                        + if self.cfg.failover || self.cfg.moves || self.cfg.apps || self.cfg.batch {
+                        + if self.cfg.has(Workload::Failover)
+                            || self.cfg.has(Workload::Moves)
+                            || self.cfg.has(Workload::Apps)
+                            || self.cfg.has(Workload::Jobs)
+                        {
                             SERVICES
                         } else {
                             0
@@ -373,7 +378,10 @@ impl World {
         }
         for group in self.checks.partitions.groups() {
             let end = self.checks.partitions.end(group);
-            let is_read = !self.checks.commands.is_deleted(group) && self.compacted_group() != Some(group);
+            let topic = self.checks.commands.last().and_then(|state| state.tiering_topic(group));
+            // Compacted and tiered topics have readers of their own.
+            let has_own_readers = self.compacted_group() == Some(group) || topic.is_some_and(|it| it.is_tiered());
+            let is_read = !self.checks.commands.is_deleted(group) && !has_own_readers;
             if let Some(what) = self.consumers.behind(group, end).filter(|_| is_read) {
                 return Some(what);
             }

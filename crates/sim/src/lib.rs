@@ -23,7 +23,7 @@
 //! | leadership | handed over on request, to whichever node, by one group or by all that a node leads (as before a stop) | |
 //! | addresses | a node that starts again at another one; if another one has moved before, it is told where the others are | two nodes that moved, of which neither has heard of the other and nobody tells them |
 //! | clock | any wall clock, jumps; one wall clock of three or more that is days off; monotonic clocks with any origin, seen to jump forward after a pause, up to 2% fast or slow | a monotonic clock that goes backwards |
-//! | membership | joins, leaves, drains, removals and replacements (by a machine that joins for that, or by another member; by another one yet if that goes, too) at any time, also under load and faults; a machine is lost for good while every group can spare it, and an operator says so; machines that went join as other nodes; who must not join is refused: lost machines that come back wiped, with their old key, and joiners with a token that is spent, has expired or was revoked | two machines lost for good before the first one's replicas are made anew |
+//! | membership | joins, leaves, drains, removals and replacements (by a machine that joins for that, or by another member; by another one yet if that goes, too) at any time, also under load and faults; a machine is lost for good while every group can spare it or has just one other voter, and an operator says so; machines that went join as other nodes; who must not join is refused: lost machines that come back wiped, with their old key, and joiners with a token that is spent, has expired or was revoked | two machines lost for good before the first one's replicas are made anew |
 //! | versions | nodes of two versions side by side; one after another is restarted as the newer one, and now and then goes back before or after the new version is active (then it stops, and is upgraded again) | a node that reads what its version does not know and goes on |
 //! | VMs | machines that die, power themselves off, do not start, outlive the process that watched them, or fit nowhere; live moves that fail at any step | a machine of a removed node that runs on: an operator's word says that it does not |
 //!
@@ -40,6 +40,7 @@ mod api;
 mod applications;
 mod background;
 pub mod check;
+mod clients;
 mod command_names;
 mod config;
 mod consumers;
@@ -62,6 +63,7 @@ mod moves;
 mod nemesis;
 mod net;
 mod node;
+mod pairs;
 pub mod pipelined;
 pub mod plants;
 mod queue;
@@ -76,6 +78,7 @@ mod schedule;
 mod shared;
 mod shrink;
 mod stats;
+mod swarm;
 pub mod time;
 mod timeline;
 mod trace;
@@ -83,7 +86,7 @@ mod upgrades;
 mod vmhost;
 mod volumes;
 mod watch;
-mod workload;
+mod workloads;
 mod world;
 
 pub use check::Violation;
@@ -92,11 +95,13 @@ pub use config::{Fault, FaultSet, NODES_MAX, Only, SimConfig};
 pub use coverage::marks_table;
 pub use explore::Explorer;
 pub use mistake::{Mistake, Seam};
+pub use pairs::Pairs;
 pub use recovery::{Forgotten, Lives, recover_in_the_middle};
 pub use run::{Outcome, Sweep, commit, replay_command, run, sweep, sweep_watched};
 pub use schedule::{Injection, Schedule, Shot};
 pub use shrink::{Shrunk, TRIES_MAX, shrink};
 pub use stats::Stats;
+pub use workloads::{Workload, Workloads};
 
 /// A run is made of small allocations.
 /// The allocator is set in the library, so that the tests use it too.

@@ -1,4 +1,4 @@
-//! Clients that contend for locks: unlike those of `workload.rs` they call the operations (`lock.acquire`, `lease.keep`,
+//! Clients that contend for locks: unlike those of `clients.rs` they call the operations (`lock.acquire`, `lease.keep`,
 //! `lock.release`) of whichever node they reach (`api.rs`). A call that fails, or takes too long, is repeated under its
 //! Idempotency-Key, perhaps through another node, while the node that was asked before may not know that nobody listens any
 //! more. Some give up while they wait, and some holders just stop renewing. A place in the queue for one of the locks has a lease

@@ -1,7 +1,7 @@
 //! A file of a node's log vanishes, is emptied, or is replaced by an older copy while the node is down.
 //!
 //! The node has to refuse its log, and then gets the file back. If it starts, it goes on with what it has, and the checkers
-//! see whether it has forgotten a promise.
+//! see whether it has forgotten a promise. A file that only indexes pinned segments is made again.
 
 use base::hash64;
 use journal::{DiskOpKind, FileId};
@@ -24,10 +24,22 @@ pub enum Loss {
     GoesBack,
 }
 
+/// Whether it is an archive file whose first record is a list of extents.
+fn is_index(file: FileId, bytes: &[u8]) -> bool {
+    const FIRST_KIND_AT: usize = 88;
+    const EXTENTS_KIND: u8 = 253;
+    matches!(file, FileId::Archive { .. }) && bytes.get(FIRST_KIND_AT) == Some(&EXTENTS_KIND)
+}
+
 impl World {
     /// Chooses the file, mostly the newest segment, and copies it.
     pub fn choose_file(&mut self, node: NodeIx, loss: Loss, salt: u64) {
         let disk = &self.nodes[node].disk;
+        let indexes =
+            Vec::from_iter(disk.contents().filter(|(file, bytes)| is_index(*file, bytes)).map(|(file, _)| file));
+        if let Some(&file) = indexes.get(hash64(&[salt, 1]) as usize % (2 * indexes.len()).max(1)) {
+            return self.lose_index(node, file, loss);
+        }
         let mut files = disk.journal_files();
         files.sort_by_key(|file| matches!(file, FileId::Wal(_)));
         let any = files.get(hash64(&[salt]) as usize % files.len().max(1));
@@ -37,6 +49,20 @@ impl World {
             if loss == Loss::GoesBack { COPY_AGE } else { 0 },
             Ev::LoseFile { node, boot: self.nodes[node].boot, loss, copy },
         );
+    }
+
+    /// The node makes this file again from its pinned segments.
+    fn lose_index(&mut self, node: NodeIx, file: FileId, loss: Loss) {
+        if !self.nodes[node].runs() || self.nodes[node].lost_file.is_some() || self.nodes[node].disk.has_rotted {
+            return;
+        }
+        self.stats.fault("lost-index");
+        self.trace.node(self.queue.now, node, || format!("{file:?}: {loss:?}"));
+        self.crash(node, End { killed: false, back_in: ms(20), again: 0 });
+        let it = &mut self.nodes[node];
+        it.lost_indexes.push(file);
+        let copy = it.disk.copy(file);
+        it.disk.lose(copy, if loss == Loss::IsEmptied { loss } else { Loss::Vanishes });
     }
 
     pub fn lose_file(&mut self, node: NodeIx, boot: u64, loss: Loss, older: FileCopy) {

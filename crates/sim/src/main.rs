@@ -1,5 +1,6 @@
 //! `muster-sim`: runs seeds, replays one, shrinks a failure, plants mistakes, explores.
 
+mod args;
 mod report;
 
 use std::collections::BTreeSet;
@@ -11,7 +12,9 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 use sim::plants::{Hunt, hunt_from, markdown, noted_seed, seeds_allowed};
-use sim::{Explorer, FaultSet, Mistake, Only, SimConfig, commit};
+use sim::{Explorer, Mistake, SimConfig, Sweep, commit, replay_command};
+
+use self::args::WorldArgs;
 
 /// Between two lines about how far a long run is.
 const PROGRESS_EVERY: Duration = Duration::from_secs(30);
@@ -21,7 +24,8 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(30);
     name = "muster-sim",
     version,
     about = "Simulates whole muster clusters, deterministically",
-    after_help = "Examples:\n  muster-sim run --seeds 500 --seconds 8 --marks\n  muster-sim replay --seed 7 --timeline\n  \
+    after_help = "Examples:\n  muster-sim swarm --seed 1 --seeds 100\n  \
+                  muster-sim run --seeds 500 --seconds 8 --marks\n  muster-sim replay --seed 7 --timeline\n  \
                   muster-sim shrink --seed 7 --plant vote-twice\n  muster-sim plants --only vote-twice\n  \
                   muster-sim explore --minutes 30"
 )]
@@ -32,23 +36,21 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Runs many seeds; exits with 1 at the first violation.
-    Run {
-        /// How many seeds, from `--seed` on.
+    /// Lets each seed draw a cluster, workloads, operators' actions and faults; exits with 1 at the first violation.
+    Swarm {
+        /// The first seed.
         #[arg(long, default_value_t = 1)]
-        seeds: u64,
-        /// Threads; as many as there are cores by default.
+        seed: u64,
+        /// Plants a mistake (`muster-sim plants` names them).
         #[arg(long)]
-        jobs: Option<usize>,
-        /// Do not stop at the first violation.
-        #[arg(long)]
-        keep_going: bool,
-        /// Where the event log of a failing seed goes.
-        #[arg(long, default_value = ".")]
-        logs: PathBuf,
-        /// Say which rare states were reached, how often, and what they mean.
-        #[arg(long)]
-        marks: bool,
+        plant: Option<Mistake>,
+        #[command(flatten)]
+        sweep: SweepArgs,
+    },
+    /// Runs many seeds of one cluster and its workloads; exits with 1 at the first violation.
+    Run {
+        #[command(flatten)]
+        sweep: SweepArgs,
         #[command(flatten)]
         world: WorldArgs,
     },
@@ -116,157 +118,46 @@ enum Command {
 }
 
 #[derive(Args)]
-struct WorldArgs {
+struct SweepArgs {
+    /// How many seeds, from `--seed` on.
     #[arg(long, default_value_t = 1)]
-    seed: u64,
-    /// Nodes in the cluster.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=sim::NODES_MAX as i64))]
-    nodes: u16,
-    /// Engines of the first node; each further node has one fewer, in turns.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=16))]
-    engines: u8,
-    /// Virtual seconds of load and faults, before the finale.
-    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=86_400))]
-    seconds: u64,
-    /// `all`, `none`, or names joined by commas.
-    #[arg(long, default_value = "all")]
-    faults: FaultSet,
-    /// Of the seed's faults, only those at these places: `none`, or numbers joined by commas.
+    seeds: u64,
+    /// Threads; as many as there are cores by default.
     #[arg(long)]
-    only: Option<Only>,
-    /// Clients; two per node by default.
+    jobs: Option<usize>,
+    /// Do not stop at the first violation.
     #[arg(long)]
-    clients: Option<usize>,
-    /// There is a compacted topic with clients of its own.
+    keep_going: bool,
+    /// Do not shrink failed runs, which takes up to 300 runs each.
     #[arg(long)]
-    compaction: bool,
-    /// Clients contend for locks, too.
+    no_shrink: bool,
+    /// Where the event log of a failing seed goes.
+    #[arg(long, default_value = ".")]
+    logs: PathBuf,
+    /// Say which rare states were reached, how often, and what they mean.
     #[arg(long)]
-    locks: bool,
-    /// There are transactional producers and consumer groups, too.
-    #[arg(long)]
-    transactions: bool,
-    /// An operator moves and adds partitions, and throttles them.
-    #[arg(long)]
-    reassignments: bool,
-    /// There are VMs with leases, and outages that outlast them.
-    #[arg(long)]
-    failover: bool,
-    /// A user moves VMs live, and something fails at each step of a move.
-    #[arg(long, conflicts_with_all = ["failover", "background"])]
-    moves: bool,
-    /// With --background: its only users deploy an app and connect to it.
-    #[arg(long, requires = "background")]
-    apps: bool,
-    /// With --background: its only users visit an app that sleeps and scales, and write to its topic.
-    #[arg(long, requires = "background", conflicts_with_all = ["apps", "batch", "history", "queries"])]
-    sleep: bool,
-    /// With --background: its only users are the guests and the owner of a replicated volume.
-    #[arg(long, requires = "background", conflicts_with_all = ["apps", "batch", "history", "queries", "sleep"])]
-    volumes: bool,
-    /// The background work is that of a link, which follows a model of Kafka and is promoted.
-    #[arg(long, requires = "background")]
-    links: bool,
-    /// The background work is that of the balancer.
-    #[arg(long, requires = "background")]
-    balance: bool,
-    /// The background work is that of a tiered topic.
-    #[arg(long, requires = "background")]
-    tiers: bool,
-    /// With --background: its only users run jobs and read a share group.
-    #[arg(long, requires = "background", conflicts_with = "apps")]
-    batch: bool,
-    /// With --background: nodes write their history, and the only client deletes it and restarts a VM
-    #[arg(long, requires = "background", conflicts_with_all = ["apps", "batch"])]
-    history: bool,
-    /// With --background: nodes keep columns of all topics, and the only client compares them with the log
-    #[arg(long, requires = "background", conflicts_with_all = ["apps", "batch", "history"])]
-    queries: bool,
-    /// Nodes run their background work: backups, webhooks, alerts, images, volumes and Erlang attachments.
-    #[arg(long)]
-    background: bool,
-    /// Runs the life of a large cluster instead, as the command `scale` does.
-    #[arg(long)]
-    scale: bool,
-    /// Bits flip in the records of all nodes at once, at different places.
-    #[arg(long)]
-    rot: bool,
-    /// Plants a mistake (`muster-sim plants` names them).
-    #[arg(long)]
-    plant: Option<Mistake>,
+    marks: bool,
 }
 
-impl WorldArgs {
-    fn config(self, trace: bool) -> SimConfig {
-        let WorldArgs {
-            seed,
-            nodes,
-            engines,
-            seconds,
-            faults,
-            only,
-            clients,
-            compaction,
-            locks,
-            transactions,
-            reassignments,
-            failover,
-            moves,
-            apps,
-            sleep,
-            volumes,
-            links,
-            balance,
-            tiers,
-            batch,
-            history,
-            queries,
-            background,
-            scale,
-            rot,
-            plant,
-        } = self;
-        let only = only.map(|only| only.0);
-        SimConfig {
-            seed,
-            nodes: usize::from(nodes),
-            engines: usize::from(engines),
-            seconds,
-            faults,
-            only,
-            clients,
-            compaction,
-            locks,
-            transactions,
-            reassignments,
-            failover,
-            moves,
-            apps,
-            sleep,
-            volumes,
-            links,
-            balance,
-            tiers,
-            batch,
-            history,
-            queries,
-            background,
-            scale,
-            rot,
-            plant,
-            trace,
-        }
-    }
+fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
 }
 
 fn main() -> anyhow::Result<ExitCode> {
     // A panic of the code under test is reported as a violation, with its seed; the default hook would only add noise,
     // except for the place.
     std::panic::set_hook(Box::new(|info| eprintln!("{info}")));
-    let cores = || std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     match Cli::parse().command {
-        Command::Run { seeds, jobs, keep_going, logs, marks, world } => {
-            run(&world.config(false), seeds, jobs.unwrap_or_else(cores), keep_going, marks, &logs)
+        Command::Swarm { seed, plant, sweep: args } => {
+            let config_of = |seed| SimConfig { plant, ..SimConfig::of_swarm(seed) };
+            let sweep = run(&config_of, seed, &args);
+            println!("\n{}", sweep.stats.pairs);
+            conclude(&config_of, &sweep, &args)
+        }
+        Command::Run { sweep: args, world } => {
+            let cfg = world.config(false);
+            let config_of = |seed| SimConfig { seed, ..cfg.clone() };
+            conclude(&config_of, &run(&config_of, cfg.seed, &args), &args)
         }
         Command::Replay { trace, timeline, world } => replay(&world.config(true), trace, timeline),
         Command::Scale { seed, nodes } => Ok(scale(seed, usize::from(nodes))),
@@ -317,20 +208,14 @@ fn conclude_hunts(hunts: &[Hunt], page: Option<&Path>) -> anyhow::Result<ExitCod
     Ok(if missed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn run(
-    cfg: &SimConfig,
-    seeds: u64,
-    jobs: usize,
-    keep_going: bool,
-    marks: bool,
-    logs: &Path,
-) -> anyhow::Result<ExitCode> {
+fn run(config_of: &(dyn Fn(u64) -> SimConfig + Sync), first: u64, args: &SweepArgs) -> Sweep {
+    let (seeds, jobs) = (args.seeds, args.jobs.unwrap_or_else(cores));
     let started = Instant::now();
     let told = Mutex::new((started, BTreeSet::new()));
-    let sweep = sim::sweep_watched(cfg, seeds, jobs, keep_going, &|so_far| {
+    let sweep = sim::sweep_watched(config_of, first..first.saturating_add(seeds), jobs, args.keep_going, &|so_far| {
         let (at, failed) = &mut *told.lock().expect("nobody panics while telling");
         for (seed, violation) in so_far.failed.iter().filter(|(seed, _)| failed.insert(**seed)) {
-            eprintln!("seed {seed}: {}", violation.invariant);
+            eprintln!("seed {seed}: {:.400}\n  replay: {}", violation.to_string(), replay_command(&config_of(*seed)));
         }
         if at.elapsed() >= PROGRESS_EVERY {
             *at = Instant::now();
@@ -341,15 +226,22 @@ fn run(
     println!("{}", sweep.stats);
     let virtual_s = sweep.stats.virtual_time as f64 / 1e9;
     println!("speed               {:.0} virtual s per real s, on {jobs} threads ({real:.1} s)", virtual_s / real);
-    if marks {
+    if args.marks {
         print!("{}", sim::marks_table(&sweep.stats));
     }
-    report::sweep(cfg, &sweep, logs)?;
+    sweep
+}
+
+fn conclude(config_of: &dyn Fn(u64) -> SimConfig, sweep: &Sweep, args: &SweepArgs) -> anyhow::Result<ExitCode> {
+    if !args.no_shrink {
+        report::shrunk(config_of, sweep, &args.logs)?;
+    }
+    report::totals(sweep);
     Ok(if sweep.failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Where a long run is.
-fn progress(so_far: &sim::Sweep, seeds: u64, passed: Duration) -> String {
+fn progress(so_far: &Sweep, seeds: u64, passed: Duration) -> String {
     let (runs, failed) = (so_far.stats.runs, so_far.failed.len());
     let left = passed.as_secs_f64() / runs.max(1) as f64 * seeds.saturating_sub(runs) as f64;
     format!("{runs} of {seeds} seeds, {failed} failed, about {:.0} min left", (left / 60.0).ceil())
@@ -394,7 +286,8 @@ fn explore(minutes: u64, seed: u64, jobs: usize, logs: &Path) -> anyhow::Result<
     while Instant::now() < until {
         let (cfg, sweep) = explorer.batch(jobs);
         failed += sweep.failed.len();
-        report::sweep(&cfg, &sweep, logs)?;
+        report::shrunk(&|seed| SimConfig { seed, ..cfg.clone() }, &sweep, logs)?;
+        report::totals(&sweep);
         let reached = explorer.stats.marks.len();
         println!("{:6} runs, {reached} states reached, {failed} failed", explorer.runs);
     }

@@ -10,6 +10,7 @@ use std::str::FromStr;
 use base::simulation::{Plant, plant};
 
 use crate::config::{Fault, FaultSet, SimConfig};
+use crate::workloads::Workload;
 
 /// A mistake of the world around the product.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -171,6 +172,14 @@ const OF_MOVES: &[Plant] = &[
     Plant::MoveLeavesVolumes,
 ];
 
+const OF_CROWDING: &[Plant] = &[
+    Plant::AilingReplicaKept,
+    Plant::PlacementIgnoresConditions,
+    Plant::ReplicasLeaveBeforeGuests,
+    Plant::ReserveNeverLent,
+    Plant::SpareRetiredUnseen,
+];
+
 /// Mistakes that only runs with a sleeping app can show.
 const OF_SLEEP: &[Plant] =
     &[Plant::WakeLost, Plant::SilentNodeCountsAsIdle, Plant::SleeperHasNoOffset, Plant::ImagesOfRevisionsNotNeeded];
@@ -184,6 +193,7 @@ const OF_VOLUMES: &[Plant] = &[
     Plant::DiscardNotInTable,
     Plant::ReplacedAttachmentServed,
     Plant::BlocksNotVerified,
+    Plant::OutdatedImageOpened,
 ];
 
 /// Mistakes that only runs with apps can show.
@@ -216,12 +226,19 @@ const OF_TIERS: &[Plant] = &[
     Plant::TierCountsBytesTwice,
     Plant::TierKeepsOrphans,
     Plant::TierOffloadsEarly,
+    Plant::TierOffloadsUnseen,
     Plant::TierSharesFolders,
+    Plant::TierTakesNewerForOrphans,
     Plant::TierTakesStaleUpload,
 ];
 
 const OF_LINKS: &[Plant] = &[
+    Plant::ClustersShareProducerIds,
     Plant::LinkCopiesAborted,
+    Plant::LinkDropsShareGroups,
+    Plant::LinkIgnoresRefusedPositions,
+    Plant::LinkMissesNewPartition,
+    Plant::LinkTrustsEqualEpoch,
     Plant::LinkIgnoresEpochs,
     Plant::LinkPositionsEarly,
     Plant::LinkPromotedWithLag,
@@ -286,81 +303,39 @@ impl SimConfig {
         if matches!(mistake, Mistake::Code(plant) if crate::scale::invariant_against(plant).is_some()) {
             return SimConfig { nodes: 30, scale: true, plant: Some(mistake), ..SimConfig::new(seed) };
         }
-        let [links, balance, tiers] =
-            [OF_LINKS, OF_BALANCE, OF_TIERS].map(|all| matches!(mistake, Mistake::Code(plant) if all.contains(&plant)));
-        if links || balance || tiers {
-            return SimConfig {
-                seconds: 30,
-                clients: Some(0),
-                background: true,
-                links,
-                balance,
-                tiers,
-                nodes: if balance { 5 } else { 3 },
-                faults: FaultSet([Fault::Transfer].into()),
-                plant: Some(mistake),
-                ..SimConfig::new(seed)
-            };
+        let is_among = |plants: &[Plant]| matches!(mistake, Mistake::Code(plant) if plants.contains(&plant));
+        let alone = |workloads: &[Workload], seconds, faults| {
+            let cfg = SimConfig { seconds, faults, clients: Some(0), plant: Some(mistake), ..SimConfig::new(seed) };
+            cfg.with(workloads.iter().copied())
+        };
+        let only = |faults: &[Fault]| FaultSet(faults.iter().copied().collect());
+        let special = [
+            (OF_LINKS, alone(&[Workload::Links], 30, only(&[Fault::Transfer]))),
+            (OF_BALANCE, SimConfig { nodes: 5, ..alone(&[Workload::Balance], 30, only(&[Fault::Transfer])) }),
+            (OF_TIERS, alone(&[Workload::Tiers], 30, only(&[Fault::Transfer]))),
+            (OF_CROWDING, SimConfig { nodes: 4, ..alone(&[Workload::Crowding], 3, only(&[Fault::Drift])) }),
+            (&[Plant::SurvivorWaitsForRemoved], SimConfig { nodes: 2, ..alone(&[], 8, only(&[Fault::Destroy])) }),
+            (&[Plant::MissingIndexNotRebuilt], SimConfig { clients: None, ..alone(&[], 8, only(&[Fault::LostFile])) }),
+            // These bring their own outages.
+            (
+                &[Plant::DrainTakesSilenceAsFinal],
+                SimConfig { nodes: 2, ..alone(&[Workload::Moves], 60, only(&[Fault::Drift])) },
+            ),
+            (OF_FAILOVER, alone(&[Workload::Failover], 24, only(&[Fault::Drift]))),
+            (OF_MOVES, alone(&[Workload::Moves], 24, only(&[Fault::Drift]))),
+            (OF_BATCH, alone(&[Workload::Jobs, Workload::Queue], 30, FaultSet::all())),
+            (OF_VOLUMES, alone(&[Workload::Volumes], 15, faults_that_show(mistake))),
+            (OF_SLEEP, alone(&[Workload::Sleep], 60, only(&[Fault::Transfer, Fault::Partition]))),
+            (OF_APPS, alone(&[Workload::Apps], 30, only(&[Fault::Transfer]))),
+        ];
+        if let Some((_, cfg)) = special.into_iter().find(|(plants, _)| is_among(plants)) {
+            return cfg;
         }
         if mistake == Mistake::Code(Plant::RepairAtStartOfSlot) {
             return SimConfig {
                 seconds: 10,
                 faults: FaultSet([Fault::Transfer].into()),
                 rot: true,
-                plant: Some(mistake),
-                ..SimConfig::new(seed)
-            };
-        }
-        let [failover, moves] =
-            [OF_FAILOVER, OF_MOVES].map(|all| matches!(mistake, Mistake::Code(plant) if all.contains(&plant)));
-        if failover || moves {
-            // Such runs bring their own outages.
-            let (faults, plant) = (FaultSet([Fault::Drift].into()), Some(mistake));
-            return SimConfig { seconds: 24, faults, clients: Some(0), failover, moves, plant, ..SimConfig::new(seed) };
-        }
-        if matches!(mistake, Mistake::Code(plant) if OF_BATCH.contains(&plant)) {
-            return SimConfig {
-                seconds: 30,
-                clients: Some(0),
-                background: true,
-                batch: true,
-                plant: Some(mistake),
-                ..SimConfig::new(seed)
-            };
-        }
-        if matches!(mistake, Mistake::Code(plant) if OF_VOLUMES.contains(&plant)) {
-            let plant = Some(mistake);
-            let clients = Some(0);
-            return SimConfig {
-                seconds: 15,
-                clients,
-                background: true,
-                volumes: true,
-                plant,
-                faults: faults_that_show(mistake),
-                ..SimConfig::new(seed)
-            };
-        }
-        if matches!(mistake, Mistake::Code(plant) if OF_SLEEP.contains(&plant)) {
-            let faults = FaultSet([Fault::Transfer, Fault::Partition].into());
-            return SimConfig {
-                seconds: 60,
-                faults,
-                clients: Some(0),
-                background: true,
-                sleep: true,
-                plant: Some(mistake),
-                ..SimConfig::new(seed)
-            };
-        }
-        if matches!(mistake, Mistake::Code(plant) if OF_APPS.contains(&plant)) {
-            let faults = FaultSet([Fault::Transfer].into());
-            return SimConfig {
-                seconds: 30,
-                faults,
-                clients: Some(0),
-                background: true,
-                apps: true,
                 plant: Some(mistake),
                 ..SimConfig::new(seed)
             };
@@ -377,17 +352,11 @@ impl SimConfig {
                 Plant::SilentNodeClearsAlert => vec![Fault::Partition, Fault::Pause],
                 _ => vec![Fault::Kill, Fault::Partition, Fault::Transfer],
             };
-            return SimConfig {
-                seconds: if plant == Plant::SilentNodeClearsAlert { 20 } else { 10 },
-                faults: FaultSet(faults.into_iter().collect()),
-                clients: Some(0),
-                background: true,
-                transactions: plant == Plant::BackupEndsAtOpenTransaction,
-                plant: Some(mistake),
-                ..SimConfig::new(seed)
-            };
+            let seconds = if plant == Plant::SilentNodeClearsAlert { 20 } else { 10 };
+            let transactions = (plant == Plant::BackupEndsAtOpenTransaction).then_some(Workload::Transactions);
+            return alone(&Workload::BACKGROUND, seconds, only(&faults)).with(transactions);
         }
-        let transactions = matches!(mistake, Mistake::Code(plant) if OF_APPLICATIONS.contains(&plant));
+        let transactions = is_among(&OF_APPLICATIONS);
         let nodes = match mistake {
             // There must be a choice.
             Mistake::Code(Plant::SuccessorsIgnored) => 5,
@@ -411,7 +380,7 @@ impl SimConfig {
             _ if transactions => 12,
             _ => 8,
         };
-        let compaction = matches!(mistake, Mistake::Code(plant) if OF_COMPACTION.contains(&plant));
+        let compaction = is_among(&OF_COMPACTION);
         // Whatever clients do is written down in `muster.events`, the group that everybody has.
         let clients = match mistake {
             Mistake::Code(Plant::MembersCommitNotSaved | Plant::MembersNotTold) => Some(0),
@@ -424,14 +393,17 @@ impl SimConfig {
             _ if transactions => Some(0),
             _ => None,
         };
+        let workloads = [
+            compaction.then_some(Workload::Compaction),
+            is_among(&[Plant::UndoneBeforeDone]).then_some(Workload::Locks),
+            transactions.then_some(Workload::Transactions),
+        ];
         SimConfig {
             seconds,
             nodes,
             faults: faults_that_show(mistake),
             clients,
-            compaction,
-            locks: mistake == Mistake::Code(Plant::UndoneBeforeDone),
-            transactions,
+            workloads: workloads.into_iter().flatten().collect(),
             plant: Some(mistake),
             ..SimConfig::new(seed)
         }

@@ -17,6 +17,7 @@ use crate::queue::{Ev, Mend, NodeIx};
 use crate::requests::{Owner, What};
 use crate::schedule::{Blow, End, Injection, Moment, Schedule, Shot};
 use crate::time::{Nanos, ms, us};
+use crate::workloads::Workload;
 use crate::world::World;
 
 /// Entries that are read from a damaged segment, one by one. Few segments have more.
@@ -81,6 +82,14 @@ impl Nemesis {
 }
 
 impl World {
+    /// Whether nothing goes wrong but what one workload brings itself. Only then can its checkers judge how long things take.
+    #[must_use]
+    pub fn is_calm(&self) -> bool {
+        let disturbs = [Workload::Failover, Workload::Moves, Workload::Apps, Workload::Jobs];
+        let disturbers = disturbs.into_iter().filter(|workload| self.cfg.has(*workload));
+        self.cfg.faults.0.iter().all(|fault| *fault == Fault::Drift) && disturbers.count() <= 1
+    }
+
     /// Faults may begin: every injection gets its moment.
     pub fn begin_faults(&mut self) {
         for (place, injection) in self.nemesis.schedule.injections.iter().enumerate() {

@@ -78,6 +78,8 @@ pub struct SimNode {
     has_volume_journal: bool,
     /// A file as it was before it was lost. The node gets it back if it refuses its log.
     pub lost_file: Option<crate::disk::FileCopy>,
+    /// These indexed files of its archive were deleted or emptied.
+    pub lost_indexes: Vec<journal::FileId>,
     pub host: VmHost,
     pub clock: Clock,
     /// Its last install of a checkpoint ended with a crash.
@@ -189,6 +191,7 @@ impl SimNode {
             images: Default::default(),
             has_volume_journal: false,
             lost_file: None,
+            lost_indexes: Vec::new(),
             host: VmHost::new(salt(2)),
             clock: {
                 let mono = salt(3) % 1_000_000_000_000;

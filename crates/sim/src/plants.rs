@@ -96,15 +96,21 @@ fn own_checker(mistake: Mistake) -> Option<&'static str> {
         Plant::LinkCopiesAborted
         | Plant::LinkIgnoresEpochs
         | Plant::LinkPromotedWithLag
+        | Plant::LinkTrustsEqualEpoch
         | Plant::MirrorTakesMarkers => links::SAME_OFFSETS,
-        Plant::LinkPositionsEarly => links::POSITIONS,
+        Plant::LinkPositionsEarly | Plant::LinkDropsShareGroups | Plant::LinkIgnoresRefusedPositions => {
+            links::POSITIONS
+        }
+        Plant::LinkMissesNewPartition => links::NAMED,
+        Plant::ClustersShareProducerIds => links::CONFIRMED,
         Plant::MirroredAfterPromotion => links::FINAL,
         Plant::BalanceIgnoresZones | Plant::BalanceMovesAssigned => balance::RULES,
         Plant::BalanceTrustsReports | Plant::BalanceWithoutThreshold => balance::SETTLES,
         Plant::TierCommitsFailedUpload | Plant::TierOffloadsEarly | Plant::TierTakesStaleUpload => tiers::READABLE,
         Plant::TierCountsBytesTwice => tiers::RETAINED,
         Plant::TierKeepsOrphans => tiers::NO_ORPHANS,
-        Plant::TierSharesFolders => tiers::OWN_OBJECTS,
+        Plant::TierOffloadsUnseen => tiers::LAST_COPY,
+        Plant::TierSharesFolders | Plant::TierTakesNewerForOrphans => tiers::OWN_OBJECTS,
         Plant::WebhookResumesAtEnd | Plant::WebhookTimeoutCounts => webhooks::IN_ORDER,
         Plant::OldReplicaRetiredEarly | Plant::ReplicaEvicted => apps::AVAILABLE,
         Plant::ReplicaNotDrained => apps::DRAINED,
@@ -112,6 +118,11 @@ fn own_checker(mistake: Mistake) -> Option<&'static str> {
         Plant::LogReleasedBeforeSync | Plant::MixedCopyInstalled | Plant::DiscardNotInTable => volumes::EQUAL,
         Plant::ReplacedAttachmentServed => volumes::FENCED,
         Plant::BlocksNotVerified => volumes::SOUND,
+        Plant::AilingReplicaKept | Plant::PlacementIgnoresConditions => volumes::ROOM,
+        Plant::SpareRetiredUnseen => volumes::SOUND_ONES_STAY,
+        Plant::ReserveNeverLent => volumes::CLEANABLE,
+        Plant::ReplicasLeaveBeforeGuests => volumes::WRITTEN_OUT,
+        Plant::DrainTakesSilenceAsFinal => moves::PATIENT,
         Plant::WakeLost => sleep::SERVED,
         Plant::SilentNodeCountsAsIdle => sleep::ONLY_IDLE,
         Plant::SleeperHasNoOffset => sleep::CONSUMED,

@@ -1,4 +1,4 @@
-//! An operator (`--reassignments`) who moves partitions, cancels moves, adds partitions and changes throttles. When the faults
+//! An operator (the workload `reassignments`) who moves partitions, cancels moves, adds partitions and changes throttles. When the faults
 //! stop the throttles are removed, and every partition must arrive where it was last sent.
 
 use base::{GroupId, NodeId};
@@ -11,6 +11,7 @@ use crate::config::Fault;
 use crate::queue::Ev;
 use crate::requests::{CommandKind, Owner, What};
 use crate::time::ms;
+use crate::workloads::Workload;
 use crate::world::World;
 
 /// Topics grow up to this.
@@ -79,7 +80,9 @@ impl World {
     /// Counts what the last committed command did to reassignments.
     pub fn count_reassignments(&mut self, index: u64, before: Option<&Metadata>) {
         let commands = &self.checks.commands;
-        let (Some(before), Some(after), true) = (before, commands.last(), self.cfg.reassignments) else { return };
+        let (Some(before), Some(after), true) = (before, commands.last(), self.cfg.has(Workload::Reassignments)) else {
+            return;
+        };
         let moving = |state: &Metadata| state.partitions.values().filter(|it| it.reassignment().is_some()).count();
         let what = match commands.command(index) {
             Some(Command::GrowTopic { .. } | Command::GrowAssignedTopic { .. })
@@ -100,7 +103,7 @@ impl World {
     pub fn sift_for_operator(&mut self, messages: &mut [PeerMessage]) {
         for message in messages {
             let what = match message {
-                PeerMessage::Gossip(gossip) if !self.cfg.reassignments => {
+                PeerMessage::Gossip(gossip) if !self.cfg.has(Workload::Reassignments) => {
                     gossip.lagging = None;
                     continue;
                 }

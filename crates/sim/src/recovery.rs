@@ -12,6 +12,7 @@ use journal::{DiskDone, DiskError, DiskOp, DiskOpKind, OpId};
 use metadata::Metadata;
 
 use crate::check::{Checks, Violation, Watcher};
+use crate::clients::Client;
 use crate::config::SimConfig;
 use crate::disk::{DiskMood, VirtualDisk};
 use crate::engines::{for_disk, for_engine};
@@ -20,7 +21,6 @@ use crate::pipelined::Pipelined;
 use crate::queue::NodeIx;
 use crate::stats::Stats;
 use crate::time::{Nanos, ms};
-use crate::workload::Client;
 use crate::world::World;
 
 /// Names the data of a survivor.

@@ -11,13 +11,15 @@ const REPORTS_MAX: usize = 3;
 /// Seeds named per invariant.
 const SEEDS_SHOWN: usize = 12;
 
-/// Reports the first failures of a sweep, and counts all.
-pub fn sweep(cfg: &SimConfig, sweep: &Sweep, logs: &Path) -> anyhow::Result<()> {
-    for (seed, found) in sweep.failed.iter().take(REPORTS_MAX) {
-        violation(&SimConfig { seed: *seed, ..cfg.clone() }, found, logs)?;
-    }
+/// Reports the first failures of a sweep, each in its smallest form.
+pub fn shrunk(config_of: &dyn Fn(u64) -> SimConfig, sweep: &Sweep, logs: &Path) -> anyhow::Result<()> {
+    sweep.failed.iter().take(REPORTS_MAX).try_for_each(|(seed, found)| violation(&config_of(*seed), found, logs))
+}
+
+/// Counts the failures of a sweep by their invariants.
+pub fn totals(sweep: &Sweep) {
     if sweep.failed.is_empty() {
-        return Ok(());
+        return;
     }
     println!("\n{} of {} seeds failed:", sweep.failed.len(), sweep.stats.runs);
     let mut by_invariant: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
@@ -29,7 +31,6 @@ pub fn sweep(cfg: &SimConfig, sweep: &Sweep, logs: &Path) -> anyhow::Result<()> 
         let more = if seeds.len() > SEEDS_SHOWN { " ..." } else { "" };
         println!("  {:4}  {invariant} (seeds {}{more})", seeds.len(), first.join(" "));
     }
-    Ok(())
 }
 
 /// Says what a run did wrong, in the smallest run that still does it: its faults, its timeline, its event log, and the

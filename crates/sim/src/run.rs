@@ -1,6 +1,7 @@
 //! Runs: one, or many seeds on all cores.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,6 +11,7 @@ use base::simulation::take_marks;
 use crate::check::Violation;
 use crate::config::{Only, SimConfig};
 use crate::mistake::Planted;
+use crate::pairs::Pairs;
 use crate::stats::Stats;
 use crate::trace::Trace;
 use crate::world::World;
@@ -70,6 +72,7 @@ pub fn run(cfg: &SimConfig) -> Outcome {
     if died > 0 {
         world.stats.faults.insert("vm", died);
     }
+    world.stats.pairs = Pairs::of_run(&cfg.workloads, &world.stats, world.background_incidents());
     let cores = world.nodes.iter().filter_map(|node| node.core.as_ref()).filter(|_| world.violation.is_none());
     let consensus = cores.map(|core| core.consensus_stats(usize::MAX)).collect();
     let trace = std::mem::replace(&mut world.trace, Trace::new(false));
@@ -89,29 +92,30 @@ pub struct Sweep {
 /// Runs `seeds` seeds from `cfg.seed` on, on `jobs` threads, until one fails (or all of them, if `keep_going`).
 #[must_use]
 pub fn sweep(cfg: &SimConfig, seeds: u64, jobs: usize, keep_going: bool) -> Sweep {
-    sweep_watched(cfg, seeds, jobs, keep_going, &|_| {})
+    let seeds = cfg.seed..cfg.seed.saturating_add(seeds);
+    sweep_watched(&|seed| SimConfig { seed, ..cfg.clone() }, seeds, jobs, keep_going, &|_| {})
 }
 
-/// As [`sweep`]; `watch` sees what there is after each run.
+/// As [`sweep`], with the run that `config_of` makes of each seed. `watch` sees what there is after each run.
 #[must_use]
 pub fn sweep_watched(
-    cfg: &SimConfig,
-    seeds: u64,
+    config_of: &(dyn Fn(u64) -> SimConfig + Sync),
+    seeds: Range<u64>,
     jobs: usize,
     keep_going: bool,
     watch: &(dyn Fn(&Sweep) + Sync),
 ) -> Sweep {
-    let (next, stop) = (AtomicU64::new(0), AtomicBool::new(false));
+    let (next, stop) = (AtomicU64::new(seeds.start), AtomicBool::new(false));
     let result = Mutex::new(Sweep::default());
     std::thread::scope(|scope| {
         for _ in 0..jobs.max(1) {
             scope.spawn(|| {
                 loop {
-                    let offset = next.fetch_add(1, Ordering::Relaxed);
-                    if offset >= seeds || stop.load(Ordering::Relaxed) {
+                    let seed = next.fetch_add(1, Ordering::Relaxed);
+                    if !seeds.contains(&seed) || stop.load(Ordering::Relaxed) {
                         return;
                     }
-                    let outcome = run(&SimConfig { seed: cfg.seed.wrapping_add(offset), ..cfg.clone() });
+                    let outcome = run(&config_of(seed));
                     let mut result = result.lock().expect("no thread panics while it holds the results");
                     result.stats.add(&outcome.stats);
                     if let Some(violation) = outcome.violation {
@@ -129,35 +133,8 @@ pub fn sweep_watched(
 /// The command that runs one seed again and writes its trace.
 #[must_use]
 pub fn replay_command(cfg: &SimConfig) -> String {
-    let SimConfig {
-        seed,
-        nodes,
-        engines,
-        seconds,
-        faults,
-        only,
-        clients,
-        compaction,
-        locks,
-        transactions,
-        reassignments,
-        failover,
-        moves,
-        apps,
-        sleep,
-        volumes,
-        links,
-        balance,
-        tiers,
-        batch,
-        history,
-        queries,
-        background,
-        scale,
-        rot,
-        plant,
-        trace: _,
-    } = cfg;
+    let SimConfig { seed, nodes, engines, seconds, faults, only, clients, workloads, scale, rot, plant, trace: _ } =
+        cfg;
     let mut command = format!("muster-sim replay --seed {seed} --nodes {nodes} --seconds {seconds} --faults {faults}");
     if *engines > 1 {
         command += &format!(" --engines {engines}");
@@ -168,48 +145,8 @@ pub fn replay_command(cfg: &SimConfig) -> String {
     if let Some(clients) = clients {
         command += &format!(" --clients {clients}");
     }
-    if *compaction {
-        command += " --compaction";
-    }
-    if *locks {
-        command += " --locks";
-    }
-    if *transactions {
-        command += " --transactions";
-    }
-    if *queries {
-        command += " --queries";
-    }
-    if *history {
-        command += " --history";
-    }
-    if *batch {
-        command += " --batch";
-    }
-    command.extend(
-        [(links, " --links"), (balance, " --balance"), (tiers, " --tiers")]
-            .map(|(is_set, flag)| if *is_set { flag } else { "" }),
-    );
-    if *volumes {
-        command += " --volumes";
-    }
-    if *sleep {
-        command += " --sleep";
-    }
-    if *apps {
-        command += " --apps";
-    }
-    if *failover {
-        command += " --failover";
-    }
-    if *moves {
-        command += " --moves";
-    }
-    if *background {
-        command += " --background";
-    }
-    if *reassignments {
-        command += " --reassignments";
+    if !workloads.is_empty() {
+        command += &format!(" --workloads {workloads}");
     }
     if *rot {
         command += " --rot";

@@ -1,4 +1,4 @@
-//! Makes a failing run small: fewer nodes, less time, fewer faults, fewer clients, as long as the same invariant breaks.
+//! Makes a failing run small: fewer workloads, nodes, seconds, faults and clients, as long as the same invariant breaks.
 //! Faults are left out by delta debugging (Zeller and Hildebrandt, "Simplifying and isolating failure-inducing input",
 //! 2002): halves first, then ever smaller parts. Each try is a whole run, so the number of tries is bounded.
 
@@ -38,9 +38,11 @@ pub fn shrink(cfg: &SimConfig, violation: &Violation, tries_max: usize) -> Shrun
     let faults_before = Schedule::new(cfg).injections.len();
     let best = SimConfig { trace: false, ..cfg.clone() };
     let mut search = Search { best, violation: violation.clone(), tries: 0, tries_max };
+    search.workloads();
     search.nodes();
     search.seconds();
     search.faults();
+    search.workloads();
     search.clients();
     search.seconds();
     let Search { best, violation, tries, .. } = search;
@@ -109,22 +111,13 @@ impl Search {
         }
     }
 
+    fn workloads(&mut self) {
+        for workload in self.best.workloads.clone().iter() {
+            self.fails(SimConfig { workloads: self.best.workloads.without(workload), ..self.best.clone() });
+        }
+    }
+
     fn clients(&mut self) {
-        self.fails(SimConfig { compaction: false, ..self.best.clone() });
-        self.fails(SimConfig { locks: false, ..self.best.clone() });
-        self.fails(SimConfig { transactions: false, ..self.best.clone() });
-        if self.best.failover {
-            self.fails(SimConfig { failover: false, ..self.best.clone() });
-        }
-        if self.best.moves {
-            self.fails(SimConfig { moves: false, ..self.best.clone() });
-        }
-        if self.best.background {
-            self.fails(SimConfig { background: false, ..self.best.clone() });
-        }
-        if self.best.reassignments {
-            self.fails(SimConfig { reassignments: false, ..self.best.clone() });
-        }
         for clients in 0..self.best.clients.unwrap_or(self.best.nodes * 2) {
             if self.fails(SimConfig { clients: Some(clients), ..self.best.clone() }) {
                 return;

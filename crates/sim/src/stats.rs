@@ -7,6 +7,7 @@ use base::simulation::Mark;
 use base::{ErrorCode, GroupId};
 
 use crate::check::Checks;
+use crate::pairs::Pairs;
 use crate::time::Nanos;
 
 /// Counters of one run, or of many.
@@ -83,6 +84,7 @@ pub struct Stats {
     pub runs: u64,
     /// How often each rare state was reached.
     pub marks: BTreeMap<Mark, u64>,
+    pub pairs: Pairs,
 }
 
 impl Stats {
@@ -173,6 +175,7 @@ impl Stats {
         ];
         sums.into_iter().for_each(|(to, from)| *to += from);
         self.runs += other.runs;
+        self.pairs.add(&other.pairs);
         self.max_term = self.max_term.max(other.max_term);
         self.max_term_meta = self.max_term_meta.max(other.max_term_meta);
         self.formed_after = self.formed_after.max(other.formed_after);

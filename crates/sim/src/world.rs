@@ -10,6 +10,7 @@ use stream::topic::Retention;
 use crate::applications::{Applications, Step};
 use crate::background::Background;
 use crate::check::{Checks, Rules, Violation};
+use crate::clients::Client;
 use crate::config::{Fault, FaultSet, SimConfig};
 use crate::consumers::Consumers;
 use crate::failover::Failover;
@@ -31,7 +32,7 @@ use crate::stats::Stats;
 use crate::time::{Nanos, ms, us};
 use crate::trace::Trace;
 use crate::upgrades::refused_as_outdated;
-use crate::workload::Client;
+use crate::workloads::Workload;
 
 /// Between two ticks that a driver gives its core.
 const TICK: Nanos = ms(10);
@@ -173,25 +174,25 @@ impl World {
         for consumer in self.consumers.numbers() {
             self.queue.after(ms(700 + 11 * consumer as u64), Ev::Consumer { consumer });
         }
-        if self.cfg.compaction {
+        if self.cfg.has(Workload::Compaction) {
             self.queue.after(ms(450), Ev::Keyed(KeyedClient::Founder));
         }
-        if self.cfg.reassignments {
+        if self.cfg.has(Workload::Reassignments) {
             self.queue.after(ms(700), Ev::Reassign);
         }
-        if self.cfg.failover {
+        if self.cfg.has(Workload::Failover) {
             self.queue.after(ms(1_200), Ev::Failover);
         }
-        if self.cfg.moves {
+        if self.cfg.has(Workload::Moves) {
             self.queue.after(ms(1_200), Ev::Moves(MoveEvent::Step));
         }
-        if self.cfg.locks {
+        if self.cfg.has(Workload::Locks) {
             self.queue.after(ms(600), Ev::Locks);
         }
-        if self.cfg.background {
+        if self.cfg.runs_workers() {
             self.queue.after(0, Ev::Background);
         }
-        if self.cfg.transactions {
+        if self.cfg.has(Workload::Transactions) {
             self.queue.after(ms(400), Ev::Applications(Step::Prepare));
         }
         self.queue.after(ms(100), Ev::Watch);
@@ -442,6 +443,7 @@ impl World {
                 it.host.crash();
             }
         }
+        self.put_back_old_image(node);
         self.checks.logs.restarted(node);
         self.checks.partitions.restarted(node);
         self.checks.states.restarted(node);

@@ -1,9 +1,13 @@
 //! All workers, with every fault.
 
-use sim::{COMMANDS, FaultSet, SimConfig, Stats, commit, replay_command, run, sweep};
+use sim::{COMMANDS, FaultSet, SimConfig, Stats, Workload, commit, replay_command, run, sweep};
+
+fn plain(seed: u64) -> SimConfig {
+    SimConfig { seconds: 8, clients: Some(1), ..SimConfig::new(seed) }
+}
 
 fn config(seed: u64) -> SimConfig {
-    SimConfig { seconds: 8, background: true, clients: Some(1), ..SimConfig::new(seed) }
+    plain(seed).with(Workload::BACKGROUND)
 }
 
 fn jobs() -> usize {
@@ -41,7 +45,7 @@ fn assert_checkers_were_used(stats: &Stats) {
 }
 
 fn with_apps(seed: u64) -> SimConfig {
-    SimConfig { seconds: 30, apps: true, clients: Some(0), ..config(seed) }
+    SimConfig { seconds: 30, clients: Some(0), ..plain(seed) }.with([Workload::Apps])
 }
 
 #[test]
@@ -54,14 +58,14 @@ fn apps_are_updated_and_drained_under_faults() {
 
 #[test]
 fn apps_sleep_wake_and_scale_under_faults() {
-    let stats = check(&SimConfig { seconds: 40, sleep: true, clients: Some(0), ..config(64_000) }, 3);
+    let stats = check(&SimConfig { seconds: 40, clients: Some(0), ..plain(64_000) }.with([Workload::Sleep]), 3);
     for what in ["clients of sleeping apps", "apps grown and put to sleep"] {
         assert!(stats.background.contains_key(what), "no {what}:\n{stats}");
     }
 }
 
 fn with_jobs(seed: u64) -> SimConfig {
-    SimConfig { seconds: 20, batch: true, clients: Some(0), ..config(seed) }
+    SimConfig { seconds: 20, clients: Some(0), ..plain(seed) }.with([Workload::Jobs, Workload::Queue])
 }
 
 #[test]
@@ -73,7 +77,7 @@ fn jobs_and_queues_survive_faults() {
 }
 
 fn with_volumes(seed: u64) -> SimConfig {
-    SimConfig { seconds: 20, volumes: true, clients: Some(0), ..config(seed) }
+    SimConfig { seconds: 20, clients: Some(0), ..plain(seed) }.with([Workload::Volumes])
 }
 
 #[test]
@@ -99,7 +103,7 @@ fn a_stuck_full_or_rotten_image_causes_no_election_and_no_loss() {
 }
 
 fn with_links(seed: u64) -> SimConfig {
-    SimConfig { seconds: 30, links: true, clients: Some(0), ..config(seed) }
+    SimConfig { seconds: 30, clients: Some(0), ..plain(seed) }.with([Workload::Links])
 }
 
 #[test]
@@ -111,7 +115,7 @@ fn links_keep_offsets_and_positions_under_faults() {
 }
 
 fn with_balance_and_tiers(seed: u64) -> SimConfig {
-    SimConfig { nodes: 5, seconds: 15, balance: true, tiers: true, clients: Some(0), ..config(seed) }
+    SimConfig { nodes: 5, seconds: 15, clients: Some(0), ..plain(seed) }.with([Workload::Balance, Workload::Tiers])
 }
 
 #[test]
@@ -123,7 +127,7 @@ fn balancing_ends_and_tiered_records_stay_readable_under_faults() {
 }
 
 fn with_history(seed: u64) -> SimConfig {
-    SimConfig { history: true, clients: Some(0), ..config(seed) }
+    SimConfig { clients: Some(0), ..plain(seed) }.with([Workload::History])
 }
 
 #[test]
@@ -133,7 +137,7 @@ fn the_history_goes_on_after_faults() {
 }
 
 fn with_queries(seed: u64) -> SimConfig {
-    SimConfig { queries: true, compaction: true, transactions: true, seconds: 5, ..config(seed) }
+    SimConfig { seconds: 5, ..plain(seed) }.with([Workload::Compaction, Workload::Transactions, Workload::Queries])
 }
 
 #[test]
@@ -159,7 +163,8 @@ fn background_work_survives_faults() {
 #[test]
 #[ignore = "part of the sim suite"]
 fn background_work_survives_every_fault_and_every_command_is_used() {
-    let busy = SimConfig { seconds: 15, clients: None, transactions: true, compaction: true, ..config(51_000) };
+    let busy =
+        SimConfig { seconds: 15, clients: None, ..config(51_000) }.with([Workload::Compaction, Workload::Transactions]);
     let mut stats = check(&busy, 30);
     stats.add(&check(&with_apps(55_000), 60));
     stats.add(&check(&with_jobs(57_000), 60));
@@ -174,11 +179,17 @@ fn background_work_survives_every_fault_and_every_command_is_used() {
         stats.add(&check(&SimConfig { nodes, ..config(52_000) }, 10));
     }
     stats.add(&check(
-        &SimConfig { nodes: 5, seconds: 30, locks: true, reassignments: true, ..SimConfig::new(53_000) },
+        &SimConfig { nodes: 5, seconds: 30, ..SimConfig::new(53_000) }.with([Workload::Locks, Workload::Reassignments]),
         20,
     ));
-    stats.add(&check(&SimConfig { seconds: 40, failover: true, clients: Some(1), ..SimConfig::new(54_000) }, 10));
-    stats.add(&check(&SimConfig { seconds: 40, moves: true, clients: Some(1), ..SimConfig::new(68_300) }, 10));
+    stats.add(&check(
+        &SimConfig { seconds: 40, clients: Some(1), ..SimConfig::new(54_000) }.with([Workload::Failover]),
+        10,
+    ));
+    stats.add(&check(
+        &SimConfig { seconds: 40, clients: Some(1), ..SimConfig::new(68_300) }.with([Workload::Moves]),
+        10,
+    ));
     println!("{stats}");
     assert_checkers_were_used(&stats);
     for command in COMMANDS {

@@ -1,12 +1,12 @@
 //! A compacted topic with tombstones and transactions, with every fault.
 
 use base::simulation::Mark;
-use sim::{Fault, FaultSet, SimConfig, Stats, commit, recover_in_the_middle};
+use sim::{Fault, FaultSet, SimConfig, Stats, Workload, commit, recover_in_the_middle};
 
 use crate::sweeps::check;
 
 fn config(seed: u64) -> SimConfig {
-    SimConfig { seconds: 8, compaction: true, clients: Some(1), ..SimConfig::new(seed) }
+    SimConfig { seconds: 8, clients: Some(1), ..SimConfig::new(seed) }.with([Workload::Compaction])
 }
 
 #[test]

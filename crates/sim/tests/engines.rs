@@ -1,6 +1,6 @@
 //! Nodes with three, two and one engines in one cluster, with every fault.
 
-use sim::{FaultSet, SimConfig, commit, recover_in_the_middle};
+use sim::{FaultSet, SimConfig, Workload, commit, recover_in_the_middle};
 
 use crate::sweeps::check;
 
@@ -20,14 +20,15 @@ fn nothing_acknowledged_is_lost() {
 #[test]
 #[ignore = "part of the sim suite"]
 fn transactions_span_engines() {
-    let stats = check(&SimConfig { transactions: true, clients: Some(1), ..config(73_000) }, 10);
+    let stats = check(&SimConfig { clients: Some(1), ..config(73_000) }.with([Workload::Transactions]), 10);
     assert!(stats.applications.get("offsets in transactions") >= Some(&30), "hardly any transaction:\n{stats}");
 }
 
 #[test]
 #[ignore = "part of the sim suite"]
 fn partitions_are_compacted_and_moved() {
-    let cfg = SimConfig { nodes: 5, compaction: true, reassignments: true, clients: Some(1), ..config(74_000) };
+    let cfg = SimConfig { nodes: 5, clients: Some(1), ..config(74_000) }
+        .with([Workload::Compaction, Workload::Reassignments]);
     let stats = check(&cfg, 6);
     assert!(stats.applications.get("moves completed") >= Some(&5), "hardly any move:\n{stats}");
 }

@@ -1,6 +1,6 @@
 //! VMs with leases: they fail over in time, and never run twice.
 
-use sim::{Fault, FaultSet, SimConfig, commit, replay_command, sweep};
+use sim::{Fault, FaultSet, SimConfig, Workload, commit, replay_command, sweep};
 
 pub fn check(cfg: &SimConfig, seeds: u64, reached: &[(&str, u64)]) {
     let jobs = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
@@ -15,7 +15,7 @@ pub fn check(cfg: &SimConfig, seeds: u64, reached: &[(&str, u64)]) {
 }
 
 fn config(seed: u64) -> SimConfig {
-    SimConfig { seconds: 24, failover: true, clients: Some(0), ..SimConfig::new(seed) }
+    SimConfig { seconds: 24, clients: Some(0), ..SimConfig::new(seed) }.with([Workload::Failover])
 }
 
 #[test]

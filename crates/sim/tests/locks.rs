@@ -1,13 +1,13 @@
 //! Clients that contend for locks through the operations, with every fault.
 
-use sim::{SimConfig, replay_command, run};
+use sim::{SimConfig, Workload, replay_command, run};
 
 use crate::sweeps::check;
 
 #[test]
 #[ignore = "part of the sim suite"]
 fn a_lock_has_one_holder_whatever_happens() {
-    let cfg = SimConfig { seconds: 10, locks: true, ..SimConfig::new(30_000) };
+    let cfg = SimConfig { seconds: 10, ..SimConfig::new(30_000) }.with([Workload::Locks]);
     let mut stats = check(&cfg, 60);
     stats.add(&check(&SimConfig { nodes: 5, ..cfg }, 20));
     println!("{stats}");
@@ -18,7 +18,7 @@ fn a_lock_has_one_holder_whatever_happens() {
 
 #[test]
 fn operations_run_the_same_for_the_same_seed() {
-    let trace = || run(&SimConfig { seconds: 6, locks: true, trace: true, ..SimConfig::new(7) }).trace;
+    let trace = || run(&SimConfig { seconds: 6, trace: true, ..SimConfig::new(7) }.with([Workload::Locks])).trace;
     let (one, again) = (trace(), trace());
     assert!(one.contains(" lock client "), "nobody got a lock");
     if let Some((at, (left, right))) = one.lines().zip(again.lines()).enumerate().find(|(_, (a, b))| a != b) {
@@ -31,5 +31,5 @@ fn operations_run_the_same_for_the_same_seed() {
 fn whoever_does_not_contend_for_locks_runs_as_if_there_were_none() {
     let stats = run(&SimConfig { seconds: 5, ..SimConfig::new(9) }).stats;
     assert_eq!((stats.locks_acquired, stats.locks_hung_up), (0, 0));
-    assert!(replay_command(&SimConfig { locks: true, ..SimConfig::new(9) }).contains(" --locks"));
+    assert!(replay_command(&SimConfig::new(9).with([Workload::Locks])).contains(" --workloads locks"));
 }

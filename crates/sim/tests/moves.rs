@@ -1,11 +1,11 @@
 //! Live migration: whatever dies at whichever step of a move, one guest goes on with its newest data.
 
-use sim::{Fault, FaultSet, SimConfig};
+use sim::{Fault, FaultSet, SimConfig, Workload};
 
 use crate::failover::check;
 
 fn config(seed: u64) -> SimConfig {
-    SimConfig { seconds: 24, moves: true, clients: Some(0), ..SimConfig::new(seed) }
+    SimConfig { seconds: 24, clients: Some(0), ..SimConfig::new(seed) }.with([Workload::Moves])
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use base::ErrorCode;
 use base::simulation::Mark;
-use sim::{Fault, FaultSet, SimConfig, Sweep, commit, replay_command, sweep};
+use sim::{Fault, FaultSet, SimConfig, Sweep, Workload, commit, replay_command, sweep};
 
 fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
@@ -15,6 +15,13 @@ fn assert_clean(cfg: &SimConfig, sweep: &Sweep) {
     }
 }
 
+#[test]
+fn a_few_seeds_of_the_swarm_break_no_invariant() {
+    let sweep = sim::sweep_watched(&SimConfig::of_swarm, 1..7, cores(), false, &|_| {});
+    sweep.failed.keys().for_each(|seed| assert_clean(&SimConfig::of_swarm(*seed), &sweep));
+    assert!(sweep.stats.background.len() > 10, "hardly anything was judged:\n{}", sweep.stats);
+}
+
 /// The short form of the long sweeps in this program. It has too few seeds to ask that every fault has happened.
 #[test]
 fn a_few_seeds_of_every_workload_break_no_invariant() {
@@ -22,18 +29,18 @@ fn a_few_seeds_of_every_workload_break_no_invariant() {
     let with_one_client = SimConfig { clients: Some(1), ..usual.clone() };
     for (cfg, seeds) in [
         (usual.clone(), 12),
-        (SimConfig { locks: true, ..usual.clone() }, 4),
+        (usual.clone().with([Workload::Locks]), 4),
         (SimConfig { faults: FaultSet([Fault::BitRot].into()), ..usual.clone() }, 4),
-        (SimConfig { compaction: true, ..with_one_client.clone() }, 4),
-        (SimConfig { transactions: true, ..with_one_client.clone() }, 4),
-        (SimConfig { engines: 3, transactions: true, compaction: true, ..with_one_client.clone() }, 4),
-        (SimConfig { nodes: 5, reassignments: true, ..with_one_client }, 4),
+        (with_one_client.clone().with([Workload::Compaction]), 4),
+        (with_one_client.clone().with([Workload::Transactions]), 4),
+        (SimConfig { engines: 3, ..with_one_client.clone() }.with([Workload::Compaction, Workload::Transactions]), 4),
+        (SimConfig { nodes: 5, ..with_one_client }.with([Workload::Reassignments]), 4),
     ] {
         let sweep = sweep(&cfg, seeds, cores(), false);
         assert_clean(&cfg, &sweep);
         assert!(sweep.stats.records_acknowledged > 0, "nothing was written:\n{}", sweep.stats);
         let has_transactions = sweep.stats.applications.contains_key("offsets in transactions");
-        assert!(has_transactions || !cfg.transactions, "no transaction had offsets:\n{}", sweep.stats);
+        assert!(has_transactions || !cfg.has(Workload::Transactions), "no transaction had offsets:\n{}", sweep.stats);
     }
 }
 

@@ -1,11 +1,11 @@
 //! Transactional producers, consumers of committed records and consumer groups, with every fault.
 
-use sim::{FaultSet, SimConfig, run};
+use sim::{FaultSet, SimConfig, Workload, run};
 
 use crate::sweeps::check;
 
 fn config(seed: u64) -> SimConfig {
-    SimConfig { seconds: 10, transactions: true, clients: Some(2), ..SimConfig::new(seed) }
+    SimConfig { seconds: 10, clients: Some(2), ..SimConfig::new(seed) }.with([Workload::Transactions])
 }
 
 #[test]

@@ -31,6 +31,9 @@ pub enum PartitionCommand {
     /// A change of the records in the store. From cluster version 5 on.
     #[n(7)]
     Tier(#[n(0)] crate::tier::TierCommand),
+    /// Promotes a mirror, and remembers at which offset. From cluster version 6 on.
+    #[n(8)]
+    Promote,
 }
 
 impl PartitionCommand {

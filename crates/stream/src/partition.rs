@@ -95,6 +95,12 @@ impl Partition {
         self.state.mirror
     }
 
+    /// The records below this offset were copied by a link. It is `None` before the promotion, and for one below cluster version 6.
+    #[must_use]
+    pub fn promoted_at(&self) -> Option<i64> {
+        self.state.promoted_at
+    }
+
     /// Whether this leader has proposed the mirror's promotion, behind which nothing may be copied.
     #[must_use]
     pub fn is_promoting(&self) -> bool {

@@ -27,6 +27,7 @@ pub struct Reader {
     high_watermark: i64,
     local_start: i64,
     tier: Option<Arc<Tier>>,
+    promoted_at: Option<i64>,
     last_index: u64,
     /// The compacted ranges come first.
     archived: VecDeque<ArchivedRange>,
@@ -181,6 +182,7 @@ impl Reader {
             high_watermark: 0,
             local_start: 0,
             tier: None,
+            promoted_at: None,
             last_index: 0,
             archived: VecDeque::new(),
             compacted_below: 0,
@@ -217,6 +219,7 @@ impl Reader {
         self.leader_epoch = update.leader_epoch;
         self.transactions = update.transactions;
         self.tier = update.tier;
+        self.promoted_at = update.promoted_at;
         if self.local_start != update.log_start_offset {
             self.local_start = update.log_start_offset;
             self.index.forget_below(update.log_start_offset);
@@ -285,6 +288,12 @@ impl Reader {
     #[must_use]
     pub fn tier(&self) -> Option<&Arc<Tier>> {
         self.tier.as_ref()
+    }
+
+    /// See [`crate::Partition::promoted_at`].
+    #[must_use]
+    pub fn promoted_at(&self) -> Option<i64> {
+        self.promoted_at
     }
 
     /// Whether the offset can be read only from the store.

@@ -39,6 +39,8 @@ pub(crate) struct PartitionState {
     pub(crate) dates: BTreeMap<i64, i64>,
     pub(crate) mirror: Option<MirrorState>,
     pub(crate) tier: Option<Arc<Tier>>,
+    /// See [`crate::Partition::promoted_at`].
+    pub(crate) promoted_at: Option<i64>,
 }
 
 /// A [`PartitionState`] as checkpoints keep it.
@@ -68,6 +70,8 @@ pub struct PartitionSnapshot {
     mirror: Option<MirrorState>,
     #[n(11)]
     tier: Option<Tier>,
+    #[n(12)]
+    promoted_at: Option<i64>,
 }
 
 /// Why an entry cannot be applied. Fatal for the group: it is never skipped.
@@ -113,6 +117,7 @@ impl PartitionState {
             share_groups,
             mirror,
             tier,
+            promoted_at,
         } = self;
         PartitionSnapshot {
             epoch_base: *epoch_base,
@@ -125,6 +130,7 @@ impl PartitionState {
             coordinated_transactions: coordinated_transactions.as_ref().map(|it| it.snapshot()),
             share_groups: share_groups.clone(),
             mirror: *mirror,
+            promoted_at: *promoted_at,
             tier: tier.as_deref().cloned(),
             dates: Some(dates.clone()).filter(|dates| !dates.is_empty()),
         }
@@ -144,6 +150,7 @@ impl PartitionState {
             share_groups,
             mirror,
             tier,
+            promoted_at,
         } = snapshot;
         let groups = groups.map(|groups| Box::new(Groups::restore(groups)));
         let transactions = transactions.map(|it| Box::new(TransactionTable::restore(it)));
@@ -162,6 +169,7 @@ impl PartitionState {
             share_groups,
             mirror,
             tier: tier.map(Arc::new),
+            promoted_at,
         }
     }
 
@@ -226,6 +234,12 @@ impl PartitionState {
                 self.delete_local_below(local_start);
             }
             PartitionCommand::Mirror(state) => self.mirror = Some(state),
+            // A repeated promotion may come after producers have written.
+            PartitionCommand::Promote if self.mirror == Some(MirrorState::Promoted) => {}
+            PartitionCommand::Promote => {
+                self.mirror = Some(MirrorState::Promoted);
+                self.promoted_at = Some(self.next_offset);
+            }
             PartitionCommand::Date(time) => {
                 self.dates.entry(self.next_offset).or_insert(time);
                 if self.dates.len() > DATES_MAX {

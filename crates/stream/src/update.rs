@@ -17,6 +17,8 @@ pub struct Update {
     pub log_start_offset: i64,
     /// Always: [`crate::Partition::tier`].
     pub tier: Option<std::sync::Arc<crate::tier::Tier>>,
+    /// Always: [`crate::Partition::promoted_at`].
+    pub promoted_at: Option<i64>,
     /// Always: [`crate::Partition::transaction_index`].
     pub transactions: TransactionIndex,
     /// Batches committed since the last update, in order.

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `disk` | the blocks, as a sparse raw disk |
 //! | `stamps` | for each block: the index of its write (8 bytes), its CRC-32C (4), and the CRC-32C of both and its number (4); zeros for a hole |
-//! | `ahead` | a stamp with the newest index of any block that was copied from another replica |
+//! | `ahead` | a stamp with the newest index of any block that was copied from another replica; at byte 512, the [`SyncPoint`] as the stamp of block 1 |
 //!
 //! Numbers are little-endian. A crash may tear a block from its stamp, and the replay of the log then writes both again.
 
@@ -13,11 +13,13 @@ use std::ops::Range;
 use base::simulation::{Plant, planted};
 use bytes::Bytes;
 
-use crate::limits::BLOCK_BYTES;
+use crate::limits::{BLOCK_BYTES, RESERVE_BYTES};
 use crate::{Content, Run, blocks_of};
 
 const BLOCK: usize = BLOCK_BYTES as usize;
 const STAMP: usize = 16;
+/// A sector of its own, so that a torn write spares the other stamp in `ahead`.
+const SYNC_POINT_OFFSET: u64 = 512;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum File {
@@ -70,16 +72,23 @@ pub trait Files {
     fn sync(&mut self, file: File) -> Result;
     /// The next read of these bytes is to come from the device.
     fn uncache(&mut self, _file: File, _bytes: Range<u64>) {}
-    /// Whether the remaining space has to be left to the logs.
-    fn is_short_of_space(&mut self) -> bool;
+    fn free_bytes(&mut self) -> u64;
+}
+
+/// Whose image it is, and how far it is durable. It tells an older copy of the files, or another node's, from the current ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SyncPoint {
+    /// A hash of the cluster and the node. The id of the replica would not do, because a recovery changes it.
+    pub owner: u32,
+    pub index: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// Replaces any earlier image by an empty one.
     Create,
-    /// Fails unless the image has at least so many blocks.
-    Expect(u64),
+    /// Fails unless the image has at least this many blocks, and has reached that point.
+    Expect(u64, Option<SyncPoint>),
     Grow(u64),
     Put(Run),
     /// Notes durably that the following runs may be as new as this index.
@@ -88,7 +97,11 @@ pub enum Change {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {
-    Write(Vec<Change>),
+    Write {
+        changes: Vec<Change>,
+        /// No new block is written on a disk with less than this free.
+        reserve_bytes: u64,
+    },
     Read(Range<u64>),
     /// See [`crate::Query::Scan`].
     Scan {
@@ -96,13 +109,16 @@ pub enum Op {
         since: u64,
         is_uncached: bool,
     },
-    Sync,
+    /// Makes the blocks durable, and then notes the point.
+    Sync(SyncPoint),
     Remove,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Done {
     Nothing,
+    /// The answer to a write on a disk that has only its reserve left.
+    Crowded,
     /// The answer to a write with [`Change::Expect`]: the content of `ahead`.
     Ahead(u64),
     /// The answer to a read without damage.
@@ -124,13 +140,17 @@ impl Op {
     /// Those of the disk. A block that cannot be read counts as damaged instead.
     pub fn carry_out(&self, files: &mut dyn Files) -> Result<Done> {
         match self {
-            Op::Write(changes) => {
-                let is_short = files.is_short_of_space();
+            Op::Write { changes, reserve_bytes } => {
+                let free_bytes = files.free_bytes();
+                let is_short = free_bytes < *reserve_bytes;
                 changes.iter().try_for_each(|it| change(files, it, is_short))?;
-                if matches!(changes.first(), Some(Change::Expect(_))) {
+                if matches!(changes.first(), Some(Change::Expect(..))) {
                     // A killed process may have left it unsynced.
                     files.sync(File::Ahead)?;
                     return ahead(files).map(Done::Ahead);
+                }
+                if free_bytes < RESERVE_BYTES {
+                    return Ok(Done::Crowded);
                 }
             }
             Op::Read(blocks) => {
@@ -144,7 +164,11 @@ impl Op {
                 }
                 return scan(files, &blocks, *since).map(Done::Runs);
             }
-            Op::Sync => [File::Disk, File::Stamps].into_iter().try_for_each(|file| files.sync(file))?,
+            Op::Sync(SyncPoint { owner, index }) => {
+                [File::Disk, File::Stamps].into_iter().try_for_each(|file| files.sync(file))?;
+                files.write(File::Ahead, SYNC_POINT_OFFSET, &stamp(1, *index, *owner))?;
+                files.sync(File::Ahead)?;
+            }
             Op::Remove => files.remove()?,
         }
         Ok(Done::Nothing)
@@ -175,16 +199,39 @@ pub fn newest(files: &mut dyn Files) -> Result<u64> {
     })
 }
 
+fn check_reached(files: &mut dyn Files, expected: SyncPoint) -> Result {
+    let mut stored = [0; STAMP];
+    files.read(File::Ahead, SYNC_POINT_OFFSET, &mut stored)?;
+    let reason = match unstamp(1, &stored) {
+        Some((_, owner)) if owner != expected.owner => "its files are those of another node or cluster",
+        Some((index, _)) if index >= expected.index => return Ok(()),
+        _ => "its files are older than its log, as if `volumes` were an earlier copy or another disk",
+    };
+    Err(Error::Io(reason.to_owned()))
+}
+
 fn change(files: &mut dyn Files, change: &Change, is_short_of_space: bool) -> Result {
     match change {
-        Change::Create => files.create(),
-        Change::Expect(blocks) | Change::Grow(blocks) => {
-            [File::Disk, File::Stamps].into_iter().try_for_each(|file| match change {
-                _ if files.length(file)? >= file.offset(*blocks) => Ok(()),
-                Change::Expect(_) => Err(Error::Io(format!("the file `{}` is too short", file.name()))),
-                _ => files.set_length(file, file.offset(*blocks)),
-            })
+        Change::Create => {
+            files.create()?;
+            // A sync must find room for its point on a full disk.
+            files.write(File::Ahead, SYNC_POINT_OFFSET, &stamp(1, 0, 0))
         }
+        Change::Expect(blocks, point) => {
+            for file in [File::Disk, File::Stamps] {
+                if files.length(file)? < file.offset(*blocks) {
+                    return Err(Error::Io(format!("the file `{}` is too short", file.name())));
+                }
+            }
+            point.map_or(Ok(()), |point| check_reached(files, point))
+        }
+        Change::Grow(blocks) => [File::Disk, File::Stamps].into_iter().try_for_each(|file| {
+            if files.length(file)? < file.offset(*blocks) {
+                files.set_length(file, file.offset(*blocks))
+            } else {
+                Ok(())
+            }
+        }),
         Change::Ahead(index) => {
             files.write(File::Ahead, 0, &stamp(0, *index, 0))?;
             files.sync(File::Ahead)

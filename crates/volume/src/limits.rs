@@ -32,5 +32,11 @@ pub const PULL_RETRY: Millis = Millis(1_000);
 pub const FULL_RETRY: Millis = Millis(200);
 /// The longest time for which one request holds writes back.
 pub const HOLD_MAX: Millis = Millis(5_000);
+/// Replicas take no new space on a disk with less than this free, which is left to topics and keys.
+pub const RESERVE_BYTES: u64 = 512 << 20;
+/// A writer that begins on a full disk may put so much into the reserve, so that a guest can start and delete files.
+pub const LOAN_BYTES: u64 = 32 << 20;
+/// This part of the reserve is never lent.
+pub const RESERVE_BYTES_MIN: u64 = RESERVE_BYTES / 2;
 /// The scrubber visits every extent within this time.
 pub const SCRUB_PERIOD: Millis = Millis(7 * 86_400_000);

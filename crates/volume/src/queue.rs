@@ -7,7 +7,9 @@ use std::ops::Range;
 use base::Mono;
 
 use crate::image::{Change, Done, Error, Op, Result};
-use crate::limits::{BLOCK_BYTES, FULL_RETRY, READS_MAX, STUCK_AFTER, WRITE_BATCH_BYTES};
+use crate::limits::{
+    BLOCK_BYTES, FULL_RETRY, READS_MAX, RESERVE_BYTES, RESERVE_BYTES_MIN, STUCK_AFTER, WRITE_BATCH_BYTES,
+};
 use crate::{Content, Run, Trouble, blocks_of};
 
 /// The token of every batch of changes.
@@ -27,6 +29,8 @@ pub(crate) struct Queue<P> {
     /// Set while the disk is full.
     retry_at: Option<Mono>,
     pub backlog_bytes: u64,
+    /// The next so many bytes may go into the reserve. The loan ends once the disk has room.
+    pub loan_bytes: u64,
     /// After a failure, nothing is known about the files, and they are left alone.
     pub failure: Option<String>,
     pub now: Mono,
@@ -44,9 +48,15 @@ struct Job<P> {
     purpose: P,
 }
 
+impl<P> Job<P> {
+    fn is_sync(&self) -> bool {
+        matches!(self.op, Op::Sync(_))
+    }
+}
+
 fn overlaps(change: &Change, blocks: &Range<u64>) -> bool {
     match change {
-        Change::Create | Change::Expect(_) => true,
+        Change::Create | Change::Expect(..) => true,
         Change::Put(run) => run.blocks.start < blocks.end && blocks.start < run.blocks.end,
         Change::Grow(_) | Change::Ahead(_) => false,
     }
@@ -70,6 +80,7 @@ impl<P> Queue<P> {
             last_token: WRITE,
             retry_at: None,
             backlog_bytes: 0,
+            loan_bytes: 0,
             failure: None,
             now,
         }
@@ -120,7 +131,10 @@ impl<P> Queue<P> {
             return None;
         }
         let is_ready = |job: &Job<P>| job.began.is_none() && job.after <= self.written && job.not_before <= self.now;
-        if let Some((token, job)) = self.jobs.iter_mut().find(|(_, job)| is_ready(job)) {
+        // Syncs go one after the other, so that their points reach the file in order.
+        let first_sync = self.jobs.iter().find(|(_, job)| job.is_sync()).map(|(token, _)| *token);
+        let may_begin = |token: u64, job: &Job<P>| is_ready(job) && (!job.is_sync() || Some(token) == first_sync);
+        if let Some((token, job)) = self.jobs.iter_mut().find(|(token, job)| may_begin(**token, job)) {
             job.began = Some(self.now);
             return Some((*token, job.op.clone()));
         }
@@ -133,7 +147,8 @@ impl<P> Queue<P> {
         };
         let batch: Vec<_> = (self.written..).zip(&self.changes).take_while(is_free).map(|(_, it)| it.clone()).collect();
         self.writing = (!batch.is_empty()).then_some((batch.len(), self.now));
-        self.writing.map(|_| (WRITE, Op::Write(batch)))
+        let reserve_bytes = if self.loan_bytes > 0 { RESERVE_BYTES_MIN } else { RESERVE_BYTES };
+        self.writing.map(|_| (WRITE, Op::Write { changes: batch, reserve_bytes }))
     }
 
     /// Returns the jobs that have ended: with their results, or without any if the image has failed.
@@ -142,18 +157,15 @@ impl<P> Queue<P> {
         let batch = self.writing.take_if(|_| token == WRITE);
         match (result, batch) {
             _ if self.failure.is_some() => {}
-            (Err(Error::Io(reason)), _) => {
-                self.failure = Some(reason);
-                self.changes.clear();
-                self.backlog_bytes = 0;
-                return std::mem::take(&mut self.jobs).into_values().map(|job| (job.purpose, None)).collect();
-            }
+            (Err(Error::Io(reason)), _) => return self.fail(reason),
             (Err(Error::Full), Some(_)) => self.retry_at = Some(retry_at),
             (Err(Error::Full), None) => {
                 self.jobs.entry(token).and_modify(|job| (job.began, job.not_before) = (None, retry_at));
             }
-            (Ok(_), Some((count, _))) => {
-                self.backlog_bytes -= self.changes.drain(..count).map(|change| weight(&change)).sum::<u64>();
+            (Ok(done), Some((count, _))) => {
+                let bytes = self.changes.drain(..count).map(|change| weight(&change)).sum::<u64>();
+                self.backlog_bytes -= bytes;
+                self.loan_bytes = if done == Done::Nothing { 0 } else { self.loan_bytes.saturating_sub(bytes) };
                 self.written += count as u64;
                 self.retry_at = None;
             }
@@ -162,9 +174,17 @@ impl<P> Queue<P> {
         Vec::new()
     }
 
+    /// Gives the image up, and returns all its jobs without results.
+    pub fn fail(&mut self, reason: String) -> Vec<(P, Option<Done>)> {
+        self.failure = Some(reason);
+        self.changes.clear();
+        self.backlog_bytes = 0;
+        std::mem::take(&mut self.jobs).into_values().map(|job| (job.purpose, None)).collect()
+    }
+
     /// A slow sync counts only if `awaits_sync`, because nobody waits for it otherwise.
     pub fn trouble(&self, awaits_sync: bool) -> Option<Trouble> {
-        let jobs = self.jobs.values().filter(|job| awaits_sync || job.op != Op::Sync).filter_map(|job| job.began);
+        let jobs = self.jobs.values().filter(|job| awaits_sync || !job.is_sync()).filter_map(|job| job.began);
         let is_stuck =
             jobs.chain(self.writing.map(|(_, began)| began)).any(|began| self.now.since(began) > STUCK_AFTER);
         self.failure

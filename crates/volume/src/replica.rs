@@ -6,14 +6,15 @@ mod scrub;
 
 use std::collections::VecDeque;
 
+use base::simulation::{Plant, planted};
 use base::{Millis, Mono, NodeId, Now};
 use bytes::Bytes;
 
 use self::catch_up::{Brake, CatchUp};
 use self::repair::Repairs;
 use self::scrub::Scrubber;
-use crate::image::{self, Change, Done, Op};
-use crate::limits::{BACKLOG_BYTES_MAX, BLOCK_BYTES, EXTENT_BLOCKS, HOLD_MAX, LISTED_EXTENTS_MAX};
+use crate::image::{self, Change, Done, Op, SyncPoint};
+use crate::limits::{BACKLOG_BYTES_MAX, BLOCK_BYTES, EXTENT_BLOCKS, HOLD_MAX, LISTED_EXTENTS_MAX, LOAN_BYTES};
 use crate::queue::Queue;
 use crate::{Body, Content, Message, Part, Pull, PullReason, Query, Refusal, Reply, Run, State, Status, Trouble};
 
@@ -78,6 +79,8 @@ pub struct Replica<C> {
     uncertain: u64,
     /// See [`image::ahead`].
     ahead: u64,
+    /// The point of the last sync that was begun.
+    sync_point: SyncPoint,
     /// The size of all applied entries, and of those among them that are synced.
     logged_bytes: u64,
     synced_bytes: u64,
@@ -115,15 +118,16 @@ fn digest(runs: &[Run]) -> u64 {
 }
 
 impl<C> Replica<C> {
-    /// A replica that touches no file until [`Replica::open`].
+    /// A replica that touches no file until [`Replica::create`] or [`Replica::open`]. See [`SyncPoint`] for its `owner`.
     #[must_use]
-    pub fn new(unsynced_bytes_max: u64, now: Mono) -> Self {
+    pub fn new(owner: u32, unsynced_bytes_max: u64, now: Mono) -> Self {
         Replica {
             is_log_full: false,
             state: State::default(),
             applied: 0,
             uncertain: 0,
             ahead: 0,
+            sync_point: SyncPoint { owner, index: 0 },
             logged_bytes: 0,
             synced_bytes: 0,
             unsynced_bytes_max,
@@ -139,10 +143,16 @@ impl<C> Replica<C> {
         }
     }
 
-    /// Continues from a checkpoint and its index. Without one, the log has all blocks, and the image begins anew.
-    pub fn open(&mut self, checkpoint: Option<(u64, State)>) {
-        let Some((index, state)) = checkpoint else { return self.queue.push(Change::Create) };
-        self.queue.push(Change::Expect(state.blocks()));
+    /// Begins with an empty image, because the log has all blocks.
+    pub fn create(&mut self) {
+        self.queue.push(Change::Create);
+    }
+
+    /// Continues from a checkpoint and its index. Release 0.4.0 has noted no sync point for its checkpoints.
+    pub fn open(&mut self, index: u64, state: State, has_sync_point: bool) {
+        self.sync_point.index = index;
+        let point = (has_sync_point && !planted(Plant::OutdatedImageOpened)).then_some(self.sync_point);
+        self.queue.push(Change::Expect(state.blocks(), point));
         self.install(index, state);
         self.uncertain = u64::MAX;
         self.ahead = UNREAD;
@@ -172,19 +182,25 @@ impl<C> Replica<C> {
     /// # Errors
     /// The answer to the entry's client.
     pub fn apply(&mut self, index: u64, command: Option<&Bytes>) -> Result<Reply, Refusal> {
+        assert!(index > self.applied, "entry {index} is applied after entry {}", self.applied);
         self.applied = index;
         self.logged_bytes += command.map_or(0, |it| it.len() as u64).max(BLOCK_BYTES);
         self.catch_up.on_applied(index);
+        let writer = self.state.writer();
         if let Some(entry) = command
             && let Some(change) = self.state.apply(index, entry)?
         {
             if let Change::Put(run) = &change {
+                assert!(run.blocks.end <= self.state.blocks(), "entry {index} writes beyond the end");
                 self.counters.written_bytes += data_bytes(std::slice::from_ref(run));
                 self.repairs.on_overwritten(&run.blocks);
                 // The entry may be older than a block that was copied.
                 self.catch_up.abandon();
             }
             self.queue.push(change);
+        }
+        if self.state.writer() != writer && !planted(Plant::ReserveNeverLent) {
+            self.queue.loan_bytes = LOAN_BYTES;
         }
         Ok(Reply { index, body: Body::Size(self.state.blocks()) })
     }
@@ -252,7 +268,13 @@ impl<C> Replica<C> {
 
     /// Ends with [`Output::Synced`], unless the image fails.
     pub fn sync(&mut self) {
-        self.queue.add(Op::Sync, Purpose::Sync { logged_bytes: self.logged_bytes });
+        self.sync_through(self.applied, Purpose::Sync { logged_bytes: self.logged_bytes });
+    }
+
+    /// The changes that are queued must bring the image to at least this index.
+    fn sync_through(&mut self, index: u64, purpose: Purpose<C>) {
+        self.sync_point.index = self.sync_point.index.max(index);
+        self.queue.add(Op::Sync(self.sync_point), purpose);
     }
 
     /// Only a leader that has applied an entry of its own term may be asked.
@@ -355,7 +377,19 @@ impl<C> Replica<C> {
             }
             _ => {}
         }
-        for ended in self.queue.complete(token, result) {
+        let ended = self.queue.complete(token, result);
+        self.on_ended(ended);
+    }
+
+    /// The image is not to be trusted any more.
+    fn fail(&mut self, reason: String) {
+        self.outputs.push_back(Output::Failed(reason.clone()));
+        let ended = self.queue.fail(reason);
+        self.on_ended(ended);
+    }
+
+    fn on_ended(&mut self, jobs: Vec<(Purpose<C>, Option<Done>)>) {
+        for ended in jobs {
             match ended {
                 (Purpose::Client { client, index }, done) => {
                     let body = match done {

@@ -88,6 +88,10 @@ impl State {
         Ok(None)
     }
 
+    pub(crate) fn writer(&self) -> Attachment {
+        self.writer
+    }
+
     fn attach(&mut self, by: Attachment, writes: bool) -> Result<(), Refusal> {
         if by < if writes { self.newest } else { self.writer } {
             return Err(Refusal::Replaced);

@@ -60,7 +60,7 @@ fn a_read_sees_the_changes_before_it_and_no_later_one() {
     queue.add(Op::Read(1..3), ());
     queue.push(hole(2..3));
     queue.add(Op::Read(7..8), ());
-    let first = Some((0, Op::Write(vec![hole(0..2)])));
+    let first = Some((0, Op::Write { changes: vec![hole(0..2)], reserve_bytes: crate::limits::RESERVE_BYTES }));
     assert_eq!([queue.poll(), queue.poll(), queue.poll()], [Some((2, Op::Read(7..8))), first.clone(), None]);
     queue.complete(0, Err(Error::Full));
     assert_eq!((queue.poll(), queue.trouble(false)), (None, Some(Trouble::Full)));
@@ -69,5 +69,8 @@ fn a_read_sees_the_changes_before_it_and_no_later_one() {
     queue.complete(0, Ok(Done::Nothing));
     assert_eq!([queue.poll(), queue.poll()], [Some((1, Op::Read(1..3))), None]);
     queue.complete(1, Ok(Done::Nothing));
-    assert_eq!(queue.poll(), Some((0, Op::Write(vec![hole(2..3)]))));
+    assert_eq!(
+        queue.poll(),
+        Some((0, Op::Write { changes: vec![hole(2..3)], reserve_bytes: crate::limits::RESERVE_BYTES }))
+    );
 }

@@ -25,6 +25,7 @@ mod backups;
 mod balance;
 mod certificates;
 mod cluster_keys;
+mod conditions;
 mod consoles;
 mod context;
 mod dead_letters;
@@ -72,12 +73,14 @@ pub use self::scaling::clients::AppClients;
 pub use self::services::{Services, Stream};
 pub use self::tiers::{Tiers, tier_folder};
 pub use self::volumes::client::VolumeClient;
+pub use self::volumes::shutdown::Shutdown;
 
 /// The workers of one node.
 pub struct Workers {
     pub attachments: Arc<Attachments>,
     pub consoles: mpsc::Sender<ConsoleLines>,
     pub images: Arc<Images>,
+    pub shutdown: Arc<Shutdown>,
     pub tiers: Arc<Tiers>,
     /// By name. The node runs each of them until it stops; none returns.
     pub tasks: Vec<(&'static str, BoxFuture<'static, ()>)>,
@@ -91,9 +94,10 @@ impl Workers {
         scaling::survey::serve(services, ports);
         let attachments = Attachments::serve(context, services, ports);
         let images = Images::serve(context, services, ports);
-        let backups = backups::Backups::serve(context, services, ports, &images);
-        let (consoles, console_queue) = mpsc::channel(limits::CONSOLES_WAITING_MAX);
         let tiers = Tiers::serve(services, ports, pace);
+        let conditions = conditions::Conditions::serve(services, ports, &tiers);
+        let backups = backups::Backups::serve(services, ports, &images, &tiers);
+        let (consoles, console_queue) = mpsc::channel(limits::CONSOLES_WAITING_MAX);
         let tasks = vec![
             ("alerts", alerts::run(context.clone(), services.clone(), pace.alert_delay).boxed()),
             ("apps", apps::run(context.clone(), ports.clone()).boxed()),
@@ -111,12 +115,16 @@ impl Workers {
             ("vms/consoles", consoles::run(context.clone(), console_queue).boxed()),
             ("vms/images", images.clone().run().boxed()),
             ("vms/volumes", volumes::run(context.clone(), ports.volumes.clone()).boxed()),
-            ("vms/volume-copies", volumes::copies::run(services.clone(), ports.clone()).boxed()),
+            (
+                "vms/volume-copies",
+                volumes::copies::run(services.clone(), ports.clone(), pace.condition_interval).boxed(),
+            ),
             ("webhooks", webhooks::run(context.clone(), ports.clone()).boxed()),
             ("history", usage::Usage::serve(services, ports.gauges.clone()).run().boxed()),
-            ("balancer", balance::run(services, ports, pace.balance_interval)),
+            ("balancer", balance::run(services, ports, &conditions, pace.balance_interval)),
+            ("conditions", conditions.run(pace.condition_interval).boxed()),
             ("tiers", tiers.clone().run().boxed()),
         ];
-        Workers { attachments, consoles, images, tiers, tasks }
+        Workers { attachments, consoles, images, shutdown: Shutdown::serve(services), tiers, tasks }
     }
 }

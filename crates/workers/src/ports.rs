@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use base::{ClusterId, EndpointId, GroupId, Incarnation, NodeId};
+use base::{ClusterId, EndpointId, GroupId, Incarnation, NodeId, VmId};
 use beam::{NodeName, Sample, TraceOptions};
 use compute::{ImageRef, VolumeWork};
 use futures::future::BoxFuture;
@@ -160,8 +160,8 @@ pub trait Volumes: Send + Sync {
     async fn format(&self, id: u64, bytes: u64) -> Result<Box<dyn OutgoingFile>>;
     /// Freezes or thaws the file system of the work's source, if a guest on this host writes to it and cooperates.
     async fn set_frozen(&self, work: &VolumeWork, is_frozen: bool);
-    /// Shows such a guest that its replicated volume has grown.
-    async fn announce_size(&self, work: &VolumeWork, bytes: u64);
+    /// Shows the one of these guests that writes to a replicated volume here that it has grown. Returns false if that fails.
+    async fn announce_size(&self, users: &[VmId], volume: u64, bytes: u64) -> bool;
     fn note_progress(&self, task: u64, done: u64, total: u64);
 }
 

@@ -5,6 +5,10 @@
 pub(crate) mod client;
 pub(crate) mod copies;
 pub(crate) mod mirror;
+mod room;
+pub(crate) mod shutdown;
+mod sizes;
+mod spares;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -11,7 +11,7 @@ use journal::{BLOCK_BYTES, DiskOpKind, Extent, FileId, salvage};
 
 use super::{Mending, Next, Step, patch};
 use crate::Outline;
-use crate::archive_file::{Builder, HEAD_BYTES, Parsed, parse};
+use crate::archive_file::{Builder, HEAD_BYTES, Parsed, head, parse};
 
 const PIECE_BYTES: usize = 1 << 20;
 const RECORDS_DAMAGED: &str = "its records are damaged too";
@@ -106,6 +106,11 @@ impl Scan {
         if facts(&builder.archive_file) != facts(&mending.archive_file) || index.len() != len {
             return Err(RECORDS_DAMAGED);
         }
-        Ok((Step::Writing, patch(mending.file(), offset, index.into())))
+        if offset > HEAD_BYTES {
+            return Ok((Step::Writing, patch(mending.file(), offset, index.into())));
+        }
+        let front =
+            Bytes::from([head(mending.group, mending.replica, mending.archive_file.identity()), index].concat());
+        Ok((Step::WritingFront(front.clone()), patch(mending.file(), 0, front)))
     }
 }

@@ -353,6 +353,16 @@ super::table! {
             "A link copies a group's position before the records below it.",
         LinkPromotedWithLag "link-promoted-with-lag"
             "A link is promoted before its last records are copied.",
+        LinkTrustsEqualEpoch "link-trusts-equal-epoch"
+            "A link does not compare its last records with a source that may have gone back in time.",
+        LinkMissesNewPartition "link-misses-new-partition"
+            "Records that a new partition loses before the link reads it are not named.",
+        LinkDropsShareGroups "link-drops-share-groups"
+            "The positions of share groups are not copied.",
+        LinkIgnoresRefusedPositions "link-ignores-refused-positions"
+            "A link is promoted although a group with members here lacks its positions.",
+        ClustersShareProducerIds "clusters-share-producer-ids"
+            "A standby hands out the same producer ids as its source.",
         MirrorTakesMarkers "mirror-takes-markers"
             "The end of a local transaction takes an offset of a mirror.",
         MirroredAfterPromotion "mirrored-after-promotion"
@@ -373,6 +383,10 @@ super::table! {
             "Objects that were never listed stay in the store.",
         TierOffloadsEarly "tier-offloads-early"
             "Local records are deleted before their upload is committed.",
+        TierOffloadsUnseen "tier-offloads-unseen"
+            "Local records are deleted without a look at their objects.",
+        TierTakesNewerForOrphans "tier-takes-newer-for-orphans"
+            "An old copy of a node uploads and deletes beside the objects of the original.",
         TierSharesFolders "tier-shares-folders"
             "Clusters with the same store use the same folders.",
         TierTakesStaleUpload "tier-takes-stale-upload"
@@ -415,6 +429,24 @@ super::table! {
             "A discard does not mark its extent as changed.",
         ReplacedAttachmentServed "replaced-attachment-served"
             "A guest can use a volume that a later one has attached.",
+        AilingReplicaKept "ailing-replica-kept"
+            "A volume keeps a replica whose disk is full, although another node has room.",
+        SpareRetiredUnseen "spare-retired-unseen"
+            "A volume gives up a sound replica without a look at those that stay.",
+        PlacementIgnoresConditions "placement-ignores-conditions"
+            "Replicas go to nodes whose disks are full, or that lack the store.",
+        SurvivorWaitsForRemoved "survivor-waits-for-removed"
+            "One of two voters waits for the other, although that has been removed as dead.",
+        DrainTakesSilenceAsFinal "drain-takes-silence-as-final"
+            "A drain switches a guest off because the only target is restarting.",
+        ReplicasLeaveBeforeGuests "replicas-leave-before-guests"
+            "When all hosts shut down, replicas of a volume stop before its guest has written out its data.",
+        MissingIndexNotRebuilt "missing-index-not-rebuilt"
+            "Records in pinned segments are given up because the file with their index is missing.",
+        ReserveNeverLent "reserve-never-lent"
+            "A volume that has filled its hosts takes no write, so its guest cannot delete anything.",
+        OutdatedImageOpened "outdated-image-opened"
+            "A replica takes an older copy of its files for the current one.",
         BlocksNotVerified "blocks-not-verified"
             "The checksum of a volume's block is not compared.",
     }

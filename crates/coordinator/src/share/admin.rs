@@ -24,6 +24,12 @@ impl CommittedOffset {
     pub fn consumed(&self) -> i64 {
         self.offset.saturating_add(self.finished_ahead().unwrap_or(0))
     }
+
+    /// How many of the `kept` offsets are yet to be read.
+    #[must_use]
+    pub fn lag(&self, kept: &std::ops::Range<i64>) -> i64 {
+        (kept.end - self.consumed().max(kept.start)).max(0)
+    }
 }
 
 impl ShareGroup {
@@ -41,7 +47,10 @@ impl ShareGroup {
             let offset = CommittedOffset {
                 offset: progress.start(),
                 leader_epoch: -1,
-                metadata: format!("{OFFSET_NOTE}{}", progress.next - progress.start() - progress.lag(0)),
+                metadata: format!(
+                    "{OFFSET_NOTE}{}",
+                    progress.next - progress.start() - progress.unfinished(0..progress.next)
+                ),
                 committed: 0,
                 expires: None,
             };

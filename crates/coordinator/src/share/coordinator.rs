@@ -36,6 +36,7 @@ fn step<'a>(view: &View<'a>, state: &ShareGroups, name: &str) -> Step<'a> {
         topics: view.topics,
         settings: view.topics.share_settings(name),
         now: view.now.mono,
+        wall: view.now.wall,
         may_grow: state.bytes < SHARE_GROUPS_BYTES_MAX,
     }
 }

@@ -13,10 +13,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base::Mono;
 use base::simulation::{Plant, planted};
+use base::{Mono, Wall};
 
-use super::{Acknowledgement, DeadCause, Offer, Pending, Progress, ShareSettings, Verdict};
+use super::{Acknowledgement, DeadCause, Missed, Offer, Pending, Progress, ShareSettings, Verdict};
 
 #[derive(Clone, Debug)]
 struct Lock {
@@ -38,6 +38,7 @@ pub(super) struct Deliveries {
     /// The time since which this leader has not seen the topic.
     pub orphaned: Option<Mono>,
     next: i64,
+    missed: Option<Missed>,
     /// By their first offsets.
     spans: BTreeMap<i64, Span>,
 }
@@ -79,12 +80,13 @@ impl Span {
 }
 
 impl Deliveries {
-    pub fn new(Progress { topic, next, pending, topic_partitions }: Progress) -> Deliveries {
+    pub fn new(Progress { topic, next, pending, topic_partitions, missed }: Progress) -> Deliveries {
         Deliveries {
             topic,
             topic_partitions,
             orphaned: None,
             next,
+            missed,
             spans: pending.into_iter().map(|records| (records.first, Span { records, lock: None })).collect(),
         }
     }
@@ -94,6 +96,7 @@ impl Deliveries {
             topic: self.topic.clone(),
             topic_partitions: self.topic_partitions,
             next: self.next,
+            missed: self.missed,
             pending: self.spans.values().map(|span| span.records).collect(),
         }
     }
@@ -120,13 +123,21 @@ impl Deliveries {
     }
 
     /// Drops the records that retention has deleted, and dead ones that have no topic to go to. Returns whether there were any.
-    pub fn prune(&mut self, log_start: i64, settings: &ShareSettings) -> bool {
+    /// With a time, the deleted ones are noted as missed.
+    pub fn prune(&mut self, log_start: i64, settings: &ShareSettings, now: Option<Wall>) -> bool {
         self.split(log_start);
         let is_obsolete = |first: &i64, span: &mut Span| match span.records.dead {
             Some(_) => settings.dead_letter_topic.is_none(),
             None => *first < log_start && span.lock.is_none(),
         };
-        let has_changed = self.spans.extract_if(.., is_obsolete).count() > 0 || self.next < log_start;
+        let dropped = Vec::from_iter(self.spans.extract_if(.., is_obsolete).map(|(_, span)| span.records));
+        let unfinished =
+            dropped.iter().filter(|records| records.dead.is_none()).map(|records| records.end - records.first);
+        let count = unfinished.sum::<i64>() + (log_start - self.next).max(0);
+        if let Some(at) = now.filter(|_| count > 0) {
+            self.missed = Some(self.missed.unwrap_or_default().plus(Missed { count: count.cast_unsigned(), at }));
+        }
+        let has_changed = !dropped.is_empty() || self.next < log_start;
         self.next = self.next.max(log_start);
         has_changed
     }

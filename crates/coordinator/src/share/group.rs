@@ -49,6 +49,7 @@ pub(super) struct Step<'a> {
     pub topics: &'a dyn Topics,
     pub settings: ShareSettings,
     pub now: Mono,
+    pub wall: base::Wall,
     /// The coordinator has room for further members and partitions.
     pub may_grow: bool,
 }
@@ -57,7 +58,7 @@ impl Step<'_> {
     /// A new place at offset `next`, in a topic of which the group knows so many partitions.
     pub fn start(&self, topic: &str, next: i64, partitions: Option<u32>) -> Deliveries {
         let topic_partitions = partitions.filter(|_| self.topics.cluster_version() >= base::ClusterVersion::V5);
-        Deliveries::new(Progress { topic: topic.to_owned(), next, pending: Vec::new(), topic_partitions })
+        Deliveries::new(Progress { topic: topic.to_owned(), next, pending: Vec::new(), topic_partitions, missed: None })
     }
 }
 
@@ -193,7 +194,8 @@ impl LiveGroup {
                 self.changes.partitions.insert(offer.partition);
             }
             let Some(deliveries) = self.partitions.get_mut(&offer.partition) else { continue };
-            if deliveries.prune(offer.log_start, &step.settings) {
+            let wall = (step.topics.cluster_version() >= base::ClusterVersion::V6).then_some(step.wall);
+            if deliveries.prune(offer.log_start, &step.settings, wall) {
                 self.changes.partitions.insert(offer.partition);
             }
             let acquired = deliveries.acquire(member, offer, &mut allowance, &step.settings, step.now);

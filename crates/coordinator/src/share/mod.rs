@@ -20,5 +20,5 @@ pub use self::coordinator::{ShareAction, ShareCoordinator};
 pub use self::request::*;
 pub use self::settings::{DEAD_LETTER_TOPIC, SETTINGS, SettingError, ShareSettings, StartPosition};
 pub use self::state::{
-    DeadCause, Pending, Progress, ShareCommand, ShareGroup, ShareGroups, ShareMember, SharePartition,
+    DeadCause, Missed, Pending, Progress, ShareCommand, ShareGroup, ShareGroups, ShareMember, SharePartition,
 };

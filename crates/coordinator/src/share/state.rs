@@ -1,8 +1,9 @@
 //! The replicated state of share groups.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
-use base::TopicId;
+use base::{TopicId, Wall};
 use imbl::OrdMap;
 use minicbor::{Decode, Encode};
 
@@ -52,6 +53,27 @@ pub struct Progress {
     /// How many partitions the topic had when the group got this place. Since cluster version 5.
     #[n(3)]
     pub topic_partitions: Option<u32>,
+    /// Those since the group was last reset. Since cluster version 6.
+    #[n(4)]
+    pub missed: Option<Missed>,
+}
+
+/// Records that were deleted before a group had finished them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct Missed {
+    /// Offsets, and so also transaction markers and what compaction had removed.
+    #[n(0)]
+    pub count: u64,
+    /// When the last of them were noticed.
+    #[n(1)]
+    pub at: Wall,
+}
+
+impl Missed {
+    #[must_use]
+    pub fn plus(self, other: Missed) -> Missed {
+        Missed { count: self.count.saturating_add(other.count), at: self.at.max(other.at) }
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
@@ -110,10 +132,11 @@ impl Progress {
         self.pending.first().map_or(self.next, |pending| pending.first)
     }
 
-    /// The offsets below `end` that are not finished.
+    /// How many of these offsets are not finished.
     #[must_use]
-    pub fn lag(&self, end: i64) -> i64 {
-        (end - self.next).max(0) + self.pending.iter().map(|pending| pending.end - pending.first).sum::<i64>()
+    pub fn unfinished(&self, offsets: Range<i64>) -> i64 {
+        let within = |first: i64, end: i64| (end.min(offsets.end) - first.max(offsets.start)).max(0);
+        within(self.next, i64::MAX) + self.pending.iter().map(|pending| within(pending.first, pending.end)).sum::<i64>()
     }
 }
 
@@ -152,6 +175,12 @@ impl ShareGroups {
             self.bytes += own_bytes;
             self.groups.insert(name, ShareGroup { epoch, ..group });
         }
+    }
+
+    /// The groups that have missed records.
+    pub fn missed(&self) -> impl Iterator<Item = (&String, Missed)> {
+        let sum = |group: &ShareGroup| group.partitions.values().filter_map(|it| it.missed).reduce(Missed::plus);
+        self.groups.iter().filter_map(move |(name, group)| Some((name, sum(group)?)))
     }
 
     /// Differs between replicas that have diverged. It takes no longer for a large state.

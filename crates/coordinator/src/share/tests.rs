@@ -60,10 +60,10 @@ fn ranges_behave_like_single_records() {
                 record.finished = verdict != Verdict::Release || record.deliveries == 3;
             }
             assert_eq!(
-                deliveries.progress().lag(RECORDS as i64),
+                deliveries.progress().unfinished(0..RECORDS as i64),
                 model.iter().filter(|it| !it.finished).count() as i64
             );
-            assert!(deliveries.progress().lag(0) <= 20);
+            assert!(deliveries.progress().unfinished(0..deliveries.progress().next) <= 20);
         }
     }
 }
@@ -134,13 +134,26 @@ fn a_late_dead_letter_finishes_no_record_after_a_reset() {
         &settings,
         Mono(0)
     ));
-    assert_eq!(deliveries.progress().lag(5), 5);
+    assert_eq!(deliveries.progress().unfinished(0..5), 5);
+}
+
+#[test]
+fn deleted_records_that_were_not_finished_count_as_missed_and_not_as_lag() {
+    let pending = vec![Pending { first: 2, end: 4, deliveries: 1, dead: None }];
+    let progress = Progress { next: 6, pending, ..Progress::default() };
+    assert_eq!([0..20, 3..20, 10..20, 0..10].map(|offsets| progress.unfinished(offsets)), [16, 15, 10, 6]);
+    let mut deliveries = Deliveries::new(progress);
+    for (log_start, at) in [(10, 7), (10, 8)] {
+        deliveries.prune(log_start, &ShareSettings::default(), Some(base::Wall(at)));
+    }
+    assert_eq!(deliveries.progress().missed, Some(Missed { count: 6, at: base::Wall(7) }));
 }
 
 /// Has a member join or report while the topic has so many partitions, and returns the first offsets that it then gets of 5 in each.
 fn first_offsets(group: &mut LiveGroup, epoch: i32, partitions: u32) -> Vec<Option<i64>> {
     let topics = BTreeMap::from([("t".to_owned(), (TopicId([1; 16]), partitions))]);
-    let step = Step { topics: &topics, settings: ShareSettings::default(), now: Mono(0), may_grow: true };
+    let step =
+        Step { topics: &topics, settings: ShareSettings::default(), now: Mono(0), wall: base::Wall(0), may_grow: true };
     let heartbeat =
         ShareHeartbeat { member: "a".into(), epoch, topics: Some(["t".into()].into()), ..Default::default() };
     group.heartbeat(&step, heartbeat).unwrap();
@@ -165,7 +178,8 @@ fn only_added_partitions_start_at_their_beginning() {
 #[test]
 fn a_place_in_one_partition_does_not_make_the_others_new() {
     let topics = BTreeMap::from([("t".to_owned(), (TopicId([1; 16]), 3))]);
-    let step = Step { topics: &topics, settings: ShareSettings::default(), now: Mono(0), may_grow: true };
+    let step =
+        Step { topics: &topics, settings: ShareSettings::default(), now: Mono(0), wall: base::Wall(0), may_grow: true };
     let mut group = LiveGroup::default();
     let partitions = vec![(
         0,

@@ -105,6 +105,9 @@ pub struct GroupView {
     pub volume: Option<Box<volume::Status>>,
     #[n(14)]
     pub tier: Option<Box<TierView>>,
+    /// The leader of a coordinator tells which share groups have missed records.
+    #[n(15)]
+    pub missed_by_queues: Option<BTreeMap<String, coordinator::share::Missed>>,
 }
 
 /// The part of a tiered partition that is in the store.
@@ -120,4 +123,12 @@ pub struct TierView {
     /// The size of the records that are not uploaded.
     #[n(3)]
     pub pending_bytes: u64,
+}
+
+impl GroupView {
+    /// Those of the records that a partition keeps.
+    #[must_use]
+    pub fn offsets(&self) -> Option<std::ops::Range<i64>> {
+        Some(self.log_start_offset.unwrap_or(0)..self.high_watermark?)
+    }
 }

@@ -217,6 +217,7 @@ impl MembershipControl {
         }
         self.looked = Some(now);
         let mut actions: Vec<_> = self.drive_meta(view).into_iter().collect();
+        actions.extend(super::survivors::drive(view));
         self.drive_partitions(view, &mut actions);
         actions.extend(handover::when_drained(view));
         actions

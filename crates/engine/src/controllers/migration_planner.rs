@@ -9,8 +9,12 @@ use compute::VmRecord;
 use compute::migration::{DRAIN_MOVES_MAX, Stage};
 use metadata::{Command, DrainFate, Metadata, MoveChange, NodeLifecycle};
 
+use crate::view::View;
+
 /// A host counts as gone after this long. A shorter silence must not turn a move into a restart.
 pub(super) const SILENT_AFTER: Millis = Millis(5_000);
+/// A target that is stopping has fallen silent by then.
+const RETRY_PAUSE: Millis = Millis(2_000);
 
 #[derive(Default)]
 pub(super) struct MigrationPlan {
@@ -19,7 +23,8 @@ pub(super) struct MigrationPlan {
     pub live: BTreeSet<VmId>,
 }
 
-pub(super) fn plan_migrations(metadata: &Metadata, is_silent: impl Fn(NodeId) -> bool) -> MigrationPlan {
+pub(super) fn plan_migrations(view: &View<'_>, is_silent: impl Fn(NodeId) -> bool) -> MigrationPlan {
+    let metadata = view.metadata;
     let mut plan = MigrationPlan::default();
     if metadata.cluster_version < ClusterVersion::V5 {
         return plan;
@@ -35,12 +40,20 @@ pub(super) fn plan_migrations(metadata: &Metadata, is_silent: impl Fn(NodeId) ->
         let moving = fates.iter().filter(|(_, fate)| matches!(fate, DrainFate::Moving(_))).count();
         let next = fates.iter().filter_map(|(vm, fate)| {
             let DrainFate::Moves(to) = *fate else { return None };
-            Some(Command::MoveVm { guest: vm.start_id(), change: MoveChange::Begin { to } })
+            let begin = Command::MoveVm { guest: vm.start_id(), change: MoveChange::Begin { to } };
+            is_worth_trying(view, vm, to).then_some(begin)
         });
         plan.commands.extend(next.take(DRAIN_MOVES_MAX.saturating_sub(moving)));
         plan.live.extend(fates.iter().filter(|(_, fate)| fate.is_live()).map(|(vm, _)| vm.id));
     }
     plan
+}
+
+/// One restart of a target must not use up all attempts: those that begin while it stops or starts would fail too.
+fn is_worth_trying(view: &View<'_>, vm: &VmRecord, to: NodeId) -> bool {
+    let Some(failed) = vm.migration().filter(|it| it.failed_on.contains(&to)) else { return true };
+    let is_steady = to == view.me() || view.peers.heard_for(to, view.now.mono) >= Some(SILENT_AFTER);
+    is_steady && view.now.wall.0.abs_diff(failed.changed.0) >= RETRY_PAUSE.0
 }
 
 fn abort_if_silent(metadata: &Metadata, vm: &VmRecord, is_silent: impl Fn(NodeId) -> bool) -> Option<Command> {

@@ -16,6 +16,7 @@ mod migration_planner;
 pub(crate) mod outbox;
 pub(crate) mod planner;
 mod replica_planner;
+mod survivors;
 pub(crate) mod throttle;
 pub(crate) mod vm_leases;
 mod vm_planner;

@@ -63,8 +63,7 @@ impl Planner {
         let is_up = |node: &NodeId| *node == view.me() || view.peers.reachable(*node, view.now.mono);
         let up = view.metadata.nodes.keys().copied().filter(is_up).collect();
         commands.extend(self.replicas.plan(view.metadata, up, DECISIONS_MAX));
-        let migrations =
-            plan_migrations(view.metadata, |node| !is_up(&node) && self.silence(view, node) >= SILENT_AFTER);
+        let migrations = plan_migrations(view, |node| !is_up(&node) && self.silence(view, node) >= SILENT_AFTER);
         commands.extend(plan_evictions(view.metadata, &migrations.live));
         commands.extend(plan_vms(view, DECISIONS_MAX, &mut self.vm_turn));
         // A move is checked against the memory of its target when it is applied, so it comes after the assignments.

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::limits::REPLICAS_BUILDING_MAX;
 use base::simulation::{Mark, Plant, mark_if, planted};
-use base::{GroupId, NodeId};
+use base::{ClusterVersion, GroupId, NodeId, ReplicaId};
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use metadata::{
-    Command, Domain, Metadata, NodeRecord, PartitionRecord, ReplicaIndex, ReplicaPlan, ReplicaRecord, TopicRecord,
+    Command, Domain, Metadata, NodeLifecycle, NodeRecord, PartitionRecord, ReplicaIndex, ReplicaPlan, ReplicaRecord,
+    TopicRecord,
 };
 
 use crate::limits::REPLICAS_MOVING_MAX;
@@ -36,12 +37,18 @@ struct Unsettled {
     topics: OrdMap<String, TopicRecord>,
     partitions: OrdMap<GroupId, PartitionRecord>,
     volumes: OrdMap<String, compute::VolumeRecord>,
+    conditions: OrdMap<NodeId, metadata::NodeCondition>,
 }
 
 impl Unsettled {
     /// Notes the partitions that a change of the tables can concern.
     fn follow(&mut self, tables: &Metadata) {
-        let Metadata { nodes, topics, partitions, volumes, .. } = tables;
+        let Metadata { nodes, topics, partitions, volumes, conditions, .. } = tables;
+        if !self.conditions.ptr_eq(conditions) {
+            let of_volumes = partitions.range(GroupId::of_volume(0)..).map(|(group, _)| group);
+            self.suspects.extend(self.plans.keys().chain(of_volumes));
+            self.conditions.clone_from(conditions);
+        }
         if !self.volumes.ptr_eq(volumes) {
             self.suspects.extend(
                 changed(&self.volumes, volumes).filter_map(|name| volumes.get(name)).flat_map(|it| it.groups()),
@@ -100,13 +107,22 @@ impl ReplicaPlanner {
             self.unsettled.plans.iter().map(|(group, plan)| (&tables.partitions[group], plan)).collect();
         // Replicas that their partitions can do without: on nodes that go or are lost, or too many.
         let spare = plans.iter().flat_map(|(partition, plan)| {
-            plan.spare.iter().map(|replica| Command::RetireReplica { group: partition.group, replica: *replica })
+            let spare = plan.spare.iter().filter(|replica| goes_unseen(tables, partition, **replica));
+            spare.map(|replica| Command::RetireReplica { group: partition.group, replica: *replica })
         });
         let mut commands: Vec<_> = spare.take(retirements_max).collect();
         commands.extend(Additions::new(tables, &self.index, &up).plan(&plans));
         self.content_with = commands.is_empty().then_some(up);
         commands
     }
+}
+
+/// A worker retires the other replicas of volumes, after it has looked at their images.
+fn goes_unseen(tables: &Metadata, partition: &PartitionRecord, replica: ReplicaId) -> bool {
+    let node = partition.replicas.iter().find(|it| it.replica == replica).and_then(|it| tables.nodes.get(&it.node));
+    !partition.group.is_volume()
+        || tables.cluster_version < ClusterVersion::V6
+        || node.is_none_or(|node| node.lifecycle == NodeLifecycle::Removing)
 }
 
 /// Whether a partition has just the replicas that it should, each in a failure domain of its own. Nearly all do.
@@ -119,8 +135,9 @@ fn is_plainly_complete(tables: &Metadata, partition: &PartitionRecord) -> bool {
             None => return false,
         }
     }
-    // A volume's replicas also leave a node that drains.
-    let stays = !partition.group.is_volume() || partition.replicas.iter().all(|it| tables.takes_replicas(it.node));
+    // A volume's replicas also leave a node that drains, or is full.
+    let is_well = |it: &ReplicaRecord| tables.takes_replicas(it.node) && !tables.is_ailing(partition.group, it.node);
+    let stays = !partition.group.is_volume() || partition.replicas.iter().all(is_well);
     stays && partition.assignment.is_none() && domains.len() == tables.replica_target(partition)
 }
 
@@ -209,7 +226,7 @@ impl<'a> Additions<'a> {
         holders.iter().copied().filter(is_stranger)
     }
 
-    /// Where the partition's next replica is made, if it is to get one: on a successor; in the failure domain with the fewest
+    /// Where the partition's next replica is made, if it is to get one: on a successor; on a fit node; in the failure domain with the fewest
     /// of the partition's; in a large cluster where that makes the fewest new partners; on the node with the fewest replicas.
     fn place(&self, partition: &PartitionRecord, is_complete: bool) -> Option<NodeId> {
         let tables = self.tables;
@@ -223,14 +240,25 @@ impl<'a> Additions<'a> {
                 return None;
             }
         }
-        let is_free = |node: NodeId| partition.replica_on(node).is_none() && tables.assignment_allows(partition, node);
+        let need = tables.need_of(partition);
+        // A volume's replica on an unfit node would never be complete. A partition's is better than none.
+        let can_work = |node| !partition.group.is_volume() || tables.unfitness(node, need).is_none();
+        let is_free =
+            |node| partition.replica_on(node).is_none() && tables.assignment_allows(partition, node) && can_work(node);
         let fits = |node: NodeId| if is_complete { tables.spreads_better_on(partition, node) } else { is_free(node) };
         let replaced = partition.replicas.iter().filter_map(|r| tables.nodes.get(&r.node)?.successor);
         let successors: Vec<NodeId> = replaced.filter(|_| !planted(Plant::SuccessorsIgnored)).collect();
         let is_large = tables.is_large();
         let rank = |(node, count): &(&NodeId, &usize)| {
             let scatter = is_large.then(|| self.scatter(&holders, **node));
-            (!successors.contains(node), crowd(tables.domain_of(**node)), scatter, **count, **node)
+            (
+                !successors.contains(node),
+                tables.unfitness(**node, need),
+                crowd(tables.domain_of(**node)),
+                scatter,
+                **count,
+                **node,
+            )
         };
         let best = self.load.iter().filter(|(node, _)| fits(**node)).min_by_key(rank).map(|(node, _)| *node);
         mark_if(Mark::ReplicaSpread, || is_complete && best.is_some());

@@ -51,7 +51,7 @@ impl Session {
         self.producer_ids += 1;
         // The engines of a process share its session, and take turns with the numbers.
         let number = self.producer_ids * config.engines.count() as u64 + config.engine.0 as u64;
-        producer_id(session, ProducerIdFrom::Core, number)
+        producer_id(config.cluster, session, ProducerIdFrom::Core, number)
     }
 
     pub fn id(&self) -> Option<SessionId> {

@@ -142,7 +142,7 @@ impl<'a> SyncJournal<'a> {
         };
         let (archived, segments) =
             Archived::read_remains(&state, exists).map_err(|why| OfflineError::group(found.group, why))?;
-        if let Some((reason, _)) = self.archive.adopt(found.group, found.replica, segments).pop() {
+        if let Some(archive::Absent { reason, .. }) = self.archive.adopt(found.group, found.replica, segments).pop() {
             return Err(OfflineError::group(found.group, reason));
         }
         if self.has_lost_wal {

@@ -35,8 +35,10 @@ pub(crate) struct VolumeReplica {
 
 impl VolumeReplica {
     pub(super) fn new(config: &CoreConfig, now: Mono) -> VolumeReplica {
+        let cluster = u128::from_le_bytes(config.cluster.0);
+        let owner = base::hash64(&[cluster as u64, (cluster >> 64) as u64, config.me.node.0]) as u32;
         VolumeReplica {
-            replica: volume::Replica::new(2 * config.segment_bytes, now),
+            replica: volume::Replica::new(owner, 2 * config.segment_bytes, now),
             checkpoints: Checkpoints::new(now),
             offer: None,
             is_replay_paused: false,

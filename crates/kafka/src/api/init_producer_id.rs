@@ -49,7 +49,7 @@ async fn new_id(call: &Call, request: &InitProducerIdRequest) -> Result<i64, Res
     call.wait_until(PRODUCER_ID_WAIT, |_| call.broker.session().is_some()).await;
     let session = call.broker.session().ok_or(ResponseError::CoordinatorLoadInProgress)?;
     let given = call.producer_ids_given.fetch_add(1, Ordering::Relaxed);
-    producer_id(session, ProducerIdFrom::Listener, given).ok_or_else(|| {
+    producer_id(call.broker.metadata().cluster, session, ProducerIdFrom::Listener, given).ok_or_else(|| {
         error!(%session, "this process has given out all its producer ids: restart the node");
         ResponseError::UnknownServerError
     })

@@ -55,6 +55,14 @@ async fn end_offset(
         _ if !(0..=epoch).contains(&asked.leader_epoch) => return Ok(None),
         _ => {}
     }
+    // A link gives the copied batches epochs of this cluster. An epoch of its source ends where the copy does.
+    let metadata = call.broker.metadata();
+    if metadata.partitions.get(&group).is_some_and(|it| asked.leader_epoch.unsigned_abs() < it.epoch_base) {
+        let copied_below = reader.read().promoted_at().or(metadata.is_linked(group).then_some(high));
+        if copied_below.is_some() {
+            return Ok(copied_below);
+        }
+    }
     // Consumers of recent records must not need the store.
     let local_start = reader.read().local_start_offset();
     let uploaded = reader

@@ -1,22 +1,16 @@
-//! Reads the source's topics, settings, groups and ACLs.
+//! Reads the source's topics, settings and ACLs.
 
 use std::collections::BTreeMap;
 
 use auth::acl::Acl;
 use base::TopicId;
-use futures::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use kafka_protocol::messages::{
-    DescribeAclsRequest, DescribeConfigsRequest, FindCoordinatorRequest, GroupId, ListGroupsRequest, MetadataRequest,
-    OffsetFetchRequest,
-};
-use stream::mirror::source::{
-    Position, SourceCluster, SourceError, SourceGroup, SourcePartition, SourceResult, SourceSetting, SourceTopic,
-};
+use kafka_protocol::messages::{DescribeAclsRequest, DescribeConfigsRequest, MetadataRequest};
+use stream::mirror::source::{SourceCluster, SourceError, SourcePartition, SourceResult, SourceSetting, SourceTopic};
 
 use super::{Client, check, topic_name};
 
@@ -69,59 +63,6 @@ impl Client {
             (result.resource_name.to_string(), check(result.error_code).map(|()| settings.collect()))
         });
         Ok(results.collect())
-    }
-
-    /// The consumer groups of each broker that the last [`Client::describe`] has listed.
-    pub async fn groups(&self) -> Vec<SourceResult<Vec<SourceGroup>>> {
-        let brokers = Vec::from_iter(self.brokers.lock().keys().copied());
-        join_all(brokers.into_iter().map(|broker| self.groups_of(broker))).await
-    }
-
-    async fn groups_of(&self, coordinator: i32) -> SourceResult<Vec<SourceGroup>> {
-        let response = self.ask(coordinator, &ListGroupsRequest::default(), 4).await?;
-        check(response.error_code)?;
-        let groups =
-            response.groups.into_iter().filter(|it| it.protocol_type.as_str() != "share").map(|it| SourceGroup {
-                name: it.group_id.to_string(),
-                coordinator: Some(coordinator),
-                has_members: !matches!(it.group_state.as_str(), "Empty" | "Dead"),
-            });
-        Ok(groups.collect())
-    }
-
-    /// # Errors
-    /// If the coordinator does not answer, or if `stable` is set and a transaction is about to change a position.
-    pub async fn positions(&self, group: &SourceGroup, stable: bool) -> SourceResult<Vec<Position>> {
-        let request = OffsetFetchRequest::default()
-            .with_group_id(GroupId(group.name.clone().into()))
-            .with_topics(None)
-            .with_require_stable(stable);
-        let coordinator = match group.coordinator {
-            Some(coordinator) => coordinator,
-            None => {
-                let found =
-                    self.ask_any(&FindCoordinatorRequest::default().with_key(group.name.clone().into()), 2).await?;
-                check(found.error_code)?;
-                found.node_id.0
-            }
-        };
-        let response = self.ask(coordinator, &request, 7).await?;
-        check(response.error_code)?;
-        let mut positions = Vec::new();
-        for topic in response.topics {
-            for it in topic.partitions {
-                check(it.error_code)?;
-                let metadata = it.metadata.unwrap_or_default().to_string();
-                positions.push(Position {
-                    topic: topic.name.to_string(),
-                    partition: it.partition_index,
-                    offset: it.committed_offset,
-                    metadata,
-                });
-            }
-        }
-        positions.retain(|position| position.offset >= 0);
-        Ok(positions)
     }
 
     /// All ACLs, with an error for each that muster cannot express. A source without an authorizer returns `None`.

@@ -5,6 +5,7 @@
 
 mod catalog;
 mod connection;
+mod groups;
 mod records;
 
 use std::collections::BTreeMap;
@@ -34,6 +35,8 @@ pub struct Client {
     favourite: Mutex<Option<String>>,
     /// There are at most as many as there were requests at once.
     idle: Mutex<BTreeMap<String, Vec<Connection>>>,
+    /// The connection for fetches from each broker, between two of them.
+    fetching: Mutex<BTreeMap<i32, Connection>>,
 }
 
 impl Client {
@@ -45,6 +48,7 @@ impl Client {
             brokers: Mutex::default(),
             favourite: Mutex::default(),
             idle: Mutex::default(),
+            fetching: Mutex::default(),
         }
     }
 
@@ -64,10 +68,26 @@ impl Client {
         Err(first_error.unwrap_or_else(|| SourceError("the link has no brokers".into())))
     }
 
+    fn address(&self, broker: i32) -> SourceResult<String> {
+        self.brokers.lock().get(&broker).cloned().ok_or_else(|| SourceError("the source has no leader for it".into()))
+    }
+
     async fn ask<R: Request>(&self, broker: i32, request: &R, version: i16) -> SourceResult<R::Response> {
-        let address = self.brokers.lock().get(&broker).cloned();
-        self.ask_at(&address.ok_or_else(|| SourceError("the source has no leader for it".into()))?, request, version)
-            .await
+        self.ask_at(&self.address(broker)?, request, version).await
+    }
+
+    /// Fails if the connection of the last such request has broken, because the broker may have come back with another log.
+    async fn ask_same_process<R: Request>(&self, broker: i32, request: &R, version: i16) -> SourceResult<R::Response> {
+        let address = self.address(broker)?;
+        let kept = self.fetching.lock().remove(&broker);
+        let mut connection = match kept {
+            Some(connection) => connection,
+            None => Box::pin(self.connect(&address)).await?,
+        };
+        let answer = timeout(ANSWER_WITHIN, connection.ask(request, version)).await;
+        let response = answer.map_err(|_| failure(&address, "does not answer"))?.map_err(|it| failure(&address, it))?;
+        self.fetching.lock().insert(broker, connection);
+        Ok(response)
     }
 
     async fn ask_at<R: Request>(&self, address: &str, request: &R, version: i16) -> SourceResult<R::Response> {

@@ -74,7 +74,7 @@ impl Client {
             .with_max_bytes(bytes_max)
             .with_isolation_level(READ_COMMITTED)
             .with_topics(topics.collect());
-        let response = self.ask(first.leader, &request, FETCH_VERSION).await?;
+        let response = self.ask_same_process(first.leader, &request, FETCH_VERSION).await?;
         check(response.error_code)?;
         // A broker that enforces a quota answers without partitions, and delays the next request.
         if response.responses.is_empty() && response.throttle_time_ms > 0 {

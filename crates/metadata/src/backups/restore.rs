@@ -241,6 +241,7 @@ impl Metadata {
         for group in staged.topics.iter().flat_map(|topic| &topic.partitions) {
             self.partitions.remove(group);
         }
+        staged.topics.iter().for_each(|topic| self.delete_staged_objects(topic));
         for volume in staged.volumes {
             self.discard_files(volume.id, &volume, volume.node);
         }

@@ -75,6 +75,7 @@ impl Metadata {
             authorities: self.authorities.clone(),
             sso: self.sso.clone(),
             schemas: self.schemas.clone(),
+            conditions: Default::default(),
             tiers: Arc::new(crate::tiers::Tiers { store: self.tiers.store.clone(), ..Default::default() }),
             predates_balancing: self.predates_balancing,
             // These tables are valid only for these nodes, or only at this moment.
@@ -144,6 +145,7 @@ impl Metadata {
             cluster_version: _,
             version_hold: _,
             tiers: _,
+            conditions: _,
             predates_balancing: _,
             next: _,
             replica_index: _,
@@ -224,6 +226,7 @@ impl Metadata {
             cluster_version: _,
             version_hold: _,
             tiers: _,
+            conditions: _,
             predates_balancing: _,
             next: _,
             replica_index: _,
@@ -237,7 +240,7 @@ impl Metadata {
             ("jobs", jobs.len()),
             ("volumes", volumes.len()),
             ("images", images.len()),
-            ("secrets", secrets.len()),
+            ("secrets", secrets.keys().filter(|name| !self.is_secret_of_store(name)).count()),
             ("schema subjects", schemas.subjects.len()),
             ("users", Some(access.users.len()).filter(|users| *users > 1).unwrap_or(0)),
             ("ACLs", acls.count()),
@@ -253,6 +256,12 @@ impl Metadata {
                  `--topic`, `--volume` or `--vm`"
             )
         })
+    }
+
+    /// A new cluster may have its store already, so that a restore can upload.
+    fn is_secret_of_store(&self, name: &str) -> bool {
+        let mut names = self.tiers.store.iter().flat_map(crate::tiers::TierStore::secrets);
+        self.cluster_version >= base::ClusterVersion::V6 && names.any(|it| it == name)
     }
 
     /// Takes over the saved tables that refer to no node and no file. If a table replaces this cluster's own,
@@ -273,6 +282,7 @@ impl Metadata {
             access,
             audit_started,
             tiers,
+            conditions: _,
             webhooks,
             links: _,
             attachments,
@@ -332,7 +342,10 @@ impl Metadata {
         self.kv.forget_history(self.revision());
         self.schemas = schemas;
         self.schemas.skip_ids();
+        let of_store =
+            Vec::from_iter(self.secrets.clone().into_iter().filter(|(name, _)| self.is_secret_of_store(name)));
         self.secrets = secrets;
+        self.secrets.extend(of_store);
         // Each cluster has a folder of its own in the store.
         if self.tiers.store.is_none() && self.cluster_version >= base::ClusterVersion::V5 {
             self.tiers = tiers;

@@ -4,7 +4,7 @@ mod records;
 
 use std::collections::BTreeSet;
 
-use base::{ErrorCode, GroupId, hash64};
+use base::{ClusterVersion, ErrorCode, GroupId, hash64};
 use serde_json::json;
 
 pub use self::records::{LinkChange, LinkLogin, LinkPhase, LinkRecord, LinkSpec, LinkStep, LinkedTopic, TopicCopy};
@@ -63,6 +63,8 @@ impl Metadata {
     pub(crate) fn unlink_topic(&mut self, topic: &str) {
         if let Some(link) = self.link_of(topic).map(str::to_owned) {
             self.links[&link].topics.remove(topic);
+            // The topic may be copied anew, and is not new at the source for that.
+            self.links[&link].has_listed = None;
         }
     }
 
@@ -97,6 +99,7 @@ impl Metadata {
                 self.check_secrets(spec.secrets())?;
                 self.links[name].spec = *spec.clone();
                 self.links[name].revision = context.index;
+                self.links[name].has_listed = None;
             }
             (LinkChange::Promote { .. }, Some(link)) if !link.phase.copies() => {}
             (LinkChange::Promote { force: true }, Some(_)) => self.begin_promoting(context, name),
@@ -153,6 +156,7 @@ impl Metadata {
                     json!({ "event": "link.missed", "link": name, "topic": topic, "reason": reason }),
                 );
             }
+            LinkStep::Listed => self.links[name].has_listed = Some(true),
             LinkStep::Obstacles(obstacles) => self.links[name].obstacles.clone_from(obstacles),
             LinkStep::Refuse(reasons) if link.phase == LinkPhase::Draining => {
                 self.links[name].phase = LinkPhase::Following;
@@ -190,9 +194,13 @@ impl Metadata {
     fn copy_topic(&mut self, context: Context, link: &str, copy: &TopicCopy) -> Applied {
         let TopicCopy { ref name, source_id, partitions, replication_factor, epoch_base, ref settings } = *copy;
         let had = self.topics.get(name).map_or(0, |topic| topic.partitions.len());
+        let knows_births = self.cluster_version >= ClusterVersion::V6;
         if self.links[link].topics.get(name).is_some_and(|it| it.source_id == source_id) {
             if partitions as usize > had {
                 self.add_partitions(context, name, partitions, replication_factor)?;
+                if knows_births && let Some(linked) = self.links[link].topics.get_mut(name) {
+                    linked.older_partitions.get_or_insert(had as u32);
+                }
             }
             self.configure_topic(context, name, settings, false)?;
         } else {
@@ -205,7 +213,9 @@ impl Metadata {
                 replication_factor,
                 &config,
             )?;
-            self.links[link].topics.insert(name.clone(), LinkedTopic { source_id, stopped: None, missed: None });
+            let older_partitions = self.links[link].has_listed.map(|_| 0);
+            let linked = LinkedTopic { source_id, stopped: None, missed: None, older_partitions };
+            self.links[link].topics.insert(name.clone(), linked);
         }
         for group in &self.topics[name].partitions[had..] {
             self.partitions[group].epoch_base = epoch_base;

@@ -118,6 +118,9 @@ pub struct LinkRecord {
     /// The link last missed records at this time.
     #[n(8)]
     pub missed_at: Option<base::Wall>,
+    /// The link has taken up the topics that the source had, so any further one is new there. Since cluster version 6.
+    #[n(9)]
+    pub has_listed: Option<bool>,
 }
 
 impl LinkRecord {
@@ -143,6 +146,17 @@ pub struct LinkedTopic {
     /// This describes the last records that the source deleted before they were copied.
     #[n(2)]
     pub missed: Option<String>,
+    /// This many partitions may have had records before the link. Since cluster version 6.
+    #[n(3)]
+    pub older_partitions: Option<u32>,
+}
+
+impl LinkedTopic {
+    /// Whether the source has made this partition while the link followed it.
+    #[must_use]
+    pub fn is_followed_from_birth(&self, partition: u32) -> bool {
+        self.older_partitions.is_some_and(|older| partition >= older)
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -189,6 +203,9 @@ pub enum LinkStep {
     Drained(#[n(0)] u64),
     #[n(8)]
     Promoted,
+    /// See [`LinkRecord::has_listed`].
+    #[n(9)]
+    Listed,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]

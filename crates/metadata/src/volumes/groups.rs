@@ -1,11 +1,11 @@
 //! The Raft groups of replicated volumes: how tasks make them, and how VMs get them.
 
-use base::{ErrorCode, GroupId, NodeId, VmId};
-use compute::{VOLUME_REPLICAS_MAX, VmRecord, VolumeDraft, VolumeGrant, VolumeRecord, VolumeStep};
+use base::{ClusterVersion, ErrorCode, GroupId, NodeId, VmId};
+use compute::{VOLUME_REPLICAS_MAX, VmRecord, VolumeChange, VolumeDraft, VolumeGrant, VolumeRecord, VolumeStep};
 
 use super::{Checked, mounts, not_now};
 use crate::apply::{Applied, Context, refuse};
-use crate::{CommandResult, Metadata, PartitionRecord};
+use crate::{CommandResult, Metadata, Need, PartitionRecord};
 
 /// The record of a volume's group has this and the volume's name as its topic. No topic has a space in its name.
 pub(crate) const GROUP_PREFIX: &str = "volume ";
@@ -30,10 +30,14 @@ impl Metadata {
         self.volumes.get(record.volume()?)
     }
 
-    /// Whether its replicas move off draining nodes. Those of a volume do if enough other nodes are active.
+    /// Whether its replicas move off draining nodes. Those of a volume do if enough other nodes can have one.
     #[must_use]
     pub fn leaves_drained_nodes(&self, record: &PartitionRecord) -> bool {
-        let mut active = self.nodes.keys().filter(|node| self.takes_replicas(**node));
+        let is_usable = |node| match record.replica_on(node) {
+            Some(_) => !self.is_ailing(record.group, node),
+            None => self.can_take(node, record),
+        };
+        let mut active = self.nodes.keys().filter(|node| self.takes_replicas(**node) && is_usable(**node));
         record.group.is_volume() && active.nth(self.replica_target(record).saturating_sub(1)).is_some()
     }
 
@@ -100,10 +104,27 @@ impl Metadata {
         }
         let count = 1 + if volume.is_converting() { volume.snapshots.len() } else { 0 };
         let topic = format!("{GROUP_PREFIX}{}", volume.name);
-        // The number keeps the metrics of a volume's groups apart.
-        Ok((0..count)
-            .map(|_| self.create_partition(context, (&topic, None), (self.next.group + 1) as u32, replicas))
-            .collect())
+        let need = Need { mib: volume.size_mib, uses_store: false };
+        let mut nodes = self.nodes_for_snapshot(context, volume).filter(|nodes| nodes.len() == replicas);
+        let mut groups = Vec::new();
+        for _ in 0..count {
+            let group = GroupId::of_volume(self.next.group + 1);
+            let placed = nodes.clone().unwrap_or_else(|| self.place_partition(replicas, group, context.silent, need));
+            // The snapshots that are converted with a volume lie with it too.
+            nodes = Some(placed.clone()).filter(|_| self.cluster_version >= ClusterVersion::V6);
+            // The number keeps the metrics of a volume's groups apart.
+            groups.push(self.create_group((&topic, None), (self.next.group + 1) as u32, placed));
+        }
+        Ok(groups)
+    }
+
+    /// A snapshot lies on the nodes of its volume if they can take it, so that it outlasts whatever the volume does.
+    fn nodes_for_snapshot(&self, context: Context, volume: &VolumeRecord) -> Option<Vec<NodeId>> {
+        let is_snapshot = matches!(volume.change(), Some(VolumeChange::Snapshot(_)));
+        let record = self.partitions.get(&volume.group()?)?;
+        let nodes = Vec::from_iter(self.replica_plan(record).keep.iter().map(|replica| replica.node));
+        let can_take = |node: &NodeId| self.can_take(*node, record) && !context.silent.contains(node);
+        (is_snapshot && self.cluster_version >= ClusterVersion::V6 && nodes.iter().all(can_take)).then_some(nodes)
     }
 
     /// The VMs whose guests may have a replicated volume open. Their settings may no longer name it.

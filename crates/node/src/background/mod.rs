@@ -33,6 +33,7 @@ pub(crate) struct Background {
     pub attachments: Arc<Attachments>,
     pub consoles: mpsc::Sender<ConsoleLines>,
     pub imports: Imports,
+    pub shutdown: Arc<workers::Shutdown>,
 }
 
 /// The core does not run yet: the cluster's state is empty at first, and old until the node is ready.
@@ -65,7 +66,7 @@ pub(crate) fn start(host: &VmHost<'_>, vault: &Vault, registry: &runtime::Regist
         volumes: volumes::serve(host.vmm, host.services),
     };
     let alert_delay = ALERT_DELAY.min(config.node_lost_after.unwrap_or(NODE_LOST_AFTER));
-    let Workers { attachments, consoles, images, tiers, tasks } =
+    let Workers { attachments, consoles, images, shutdown, tiers, tasks } =
         Workers::new(&host.services.context, host.services, &ports, workers::Pace::of_node(alert_delay));
     host.handle.views.tiers.get_or_init(|| Arc::downgrade(&tiers));
     for (name, task) in tasks {
@@ -77,5 +78,5 @@ pub(crate) fn start(host: &VmHost<'_>, vault: &Vault, registry: &runtime::Regist
     let imports = Imports::new(host.handle.clone(), images, store);
     imports.serve_templates(host.services, host.vmm.clone());
     host.vmm.set_image_source(imports.image_source());
-    Ok(Background { attachments, consoles, imports })
+    Ok(Background { attachments, consoles, imports, shutdown })
 }

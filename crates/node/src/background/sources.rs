@@ -85,6 +85,10 @@ impl workers::ports::Source for Source {
         self.client.positions(group, stable).await
     }
 
+    async fn group_settings(&self, group: &SourceGroup) -> SourceResult<BTreeMap<String, String>> {
+        self.client.group_settings(group).await
+    }
+
     async fn acls(&self) -> SourceResult<Option<Vec<SourceResult<Acl>>>> {
         self.client.acls().await
     }

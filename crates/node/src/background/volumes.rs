@@ -53,8 +53,8 @@ impl workers::ports::Volumes for Volumes {
         self.vmm.set_frozen(work, is_frozen).await;
     }
 
-    async fn announce_size(&self, work: &VolumeWork, bytes: u64) {
-        self.vmm.announce_size(work, bytes).await;
+    async fn announce_size(&self, users: &[base::VmId], volume: u64, bytes: u64) -> bool {
+        self.vmm.announce_size(users, volume, bytes).await
     }
 
     fn note_progress(&self, task: u64, done: u64, total: u64) {

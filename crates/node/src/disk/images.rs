@@ -15,8 +15,6 @@ use rustix::io::{Errno, ReadWriteFlags, preadv2};
 use tokio::sync::mpsc;
 use volume::image::{Done, Error, File, Files, Op, Result};
 
-use crate::limits::VOLUME_RESERVE_BYTES;
-
 /// The core reads so many blocks itself if they are cached, which takes less time than waking a thread.
 const INLINE_BLOCKS_MAX: u64 = 16;
 
@@ -189,9 +187,8 @@ impl Files for &Image {
         }
     }
 
-    fn is_short_of_space(&mut self) -> bool {
-        rustix::fs::statvfs(&self.directory)
-            .is_ok_and(|space| space.f_bavail.saturating_mul(space.f_frsize) < VOLUME_RESERVE_BYTES)
+    fn free_bytes(&mut self) -> u64 {
+        rustix::fs::statvfs(&self.directory).map_or(u64::MAX, |space| space.f_bavail.saturating_mul(space.f_frsize))
     }
 }
 
@@ -212,9 +209,8 @@ mod tests {
         };
         let damaged = |blocks, index| Run { blocks, content: Content::Damaged { index } };
         let runs = [written(0, 5), written(1, 4), damaged(0..3, Some(5))];
-        Op::Write([Change::Create, Change::Grow(3)].into_iter().chain(runs.map(Change::Put)).collect())
-            .carry_out(&mut &image)
-            .unwrap();
+        let changes = [Change::Create, Change::Grow(3)].into_iter().chain(runs.map(Change::Put)).collect();
+        Op::Write { changes, reserve_bytes: 0 }.carry_out(&mut &image).unwrap();
         assert_eq!(Op::Read(0..3).carry_out(&mut &image), Ok(Done::Runs(vec![written(0, 5), damaged(1..3, None)])));
     }
 }

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use base::GroupId;
 use coordinator::Groups;
@@ -39,14 +40,14 @@ pub(crate) async fn measure(handle: &NodeHandle, services: &workers::Services) -
     let leaders: BTreeSet<_> = partitions.filter_map(|(partition, _)| handle.leader(*partition)?.leader).collect();
     let deadline = Clock.now().mono.plus(STATE_ANSWER_WITHIN);
     let ask = |node| services.ask_core(node, deadline, Request::Status);
-    let mut ends = BTreeMap::new();
+    let mut kept = BTreeMap::new();
     for reply in join_all(leaders.into_iter().map(ask)).await {
         if let Ok(Reply::Status(status)) = reply {
             let led = status.groups.iter().filter(|view| view.role == "leader");
-            ends.extend(led.filter_map(|view| Some((view.group, view.high_watermark?))));
+            kept.extend(led.filter_map(|view| Some((view.group, view.offsets()?))));
         }
     }
-    positions.iter().map(|position| position.lag(&ends)).collect()
+    positions.iter().map(|position| position.lag(&kept)).collect()
 }
 
 fn positions<'a>(metadata: &Metadata, groups: &'a Groups) -> Vec<Position<'a>> {
@@ -66,16 +67,18 @@ fn positions<'a>(metadata: &Metadata, groups: &'a Groups) -> Vec<Position<'a>> {
 }
 
 impl Position<'_> {
-    fn lag(&self, ends: &BTreeMap<GroupId, i64>) -> Lag {
-        let behind =
-            |&(partition, offset): &(GroupId, i64)| ends.get(&partition).map(|end| end - offset.clamp(0, *end));
+    fn lag(&self, kept: &BTreeMap<GroupId, Range<i64>>) -> Lag {
+        let behind = |&(partition, offset): &(GroupId, i64)| {
+            kept.get(&partition).map(|kept| (kept.end - offset.max(kept.start)).max(0))
+        };
         Lag { group: self.group.into(), topic: self.topic.into(), records: self.offsets.iter().map(behind).sum() }
     }
 }
 
 pub(crate) fn write(out: &mut Exposition, mut lags: Vec<Lag>) {
     lags.sort_by_key(|lag| Reverse(lag.records));
-    let help = "Records of a topic after the offsets that a consumer group has committed. On the group's coordinator.";
+    let help =
+        "Records that a topic keeps after the offsets that a consumer group has committed. On the group's coordinator.";
     let mut family = out.family("muster_consumer_group_lag", Kind::Gauge, help);
     let mut missing = lags.len();
     for Lag { group, topic, records } in lags.iter().take(METRICS_LAGS_MAX) {
@@ -95,15 +98,15 @@ mod tests {
 
     #[test]
     fn an_unknown_end_is_not_shown_as_no_lag() {
-        let ends = BTreeMap::from([(GroupId(1), 100), (GroupId(2), 5)]);
+        let kept = BTreeMap::from([(GroupId(1), 20..100), (GroupId(2), 0..5)]);
         let lag = |topic, second| {
-            Position { group: "billing", topic, offsets: vec![(GroupId(1), 10), (GroupId(second), 9)] }.lag(&ends)
+            Position { group: "billing", topic, offsets: vec![(GroupId(1), 10), (GroupId(second), 9)] }.lag(&kept)
         };
         let mut out = Exposition::new();
         write(&mut out, vec![lag("leaderless", 3), lag("jobs", 2)]);
         let text = out.finish();
         let series: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
-        let known = r#"muster_consumer_group_lag{group="billing",topic="jobs"} 90"#;
+        let known = r#"muster_consumer_group_lag{group="billing",topic="jobs"} 80"#;
         assert_eq!(series, [known, "muster_consumer_group_lags_missing 1"]);
     }
 }

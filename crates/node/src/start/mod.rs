@@ -67,6 +67,7 @@ pub struct Node {
     departed: oneshot::Receiver<Departed>,
     supervisor: Supervisor,
     vmm: Arc<Vmm>,
+    shutdown: Arc<workers::Shutdown>,
     /// It also keeps the data directory locked.
     log_ends: crate::log_ends::LogEndRecorder,
 }
@@ -327,13 +328,14 @@ impl Parts {
             ports: listeners.ports(),
         };
         vms::serve(&host)?;
-        let background::Background { attachments, consoles, imports } =
+        let background::Background { attachments, consoles, imports, shutdown } =
             background::start(&host, &vault, &resources.registry)?;
         let health = Health {
             handle: handle.clone(),
             services: services.clone(),
             attachments: attachments.clone(),
             vault: vault.clone(),
+            vmm: vmm.clone(),
         };
         health.serve();
         crate::access::report::serve(handle, &services, config);
@@ -408,6 +410,7 @@ impl Parts {
             departed,
             supervisor: resources.supervisor,
             vmm,
+            shutdown,
             log_ends,
         })
     }

@@ -132,6 +132,17 @@ impl Signals {
 impl Node {
     /// Stops gracefully: hands over leadership, closes clients, powers guests off or leaves them, ends the core.
     async fn stop(&self, why: Why) {
+        self.shutdown.run(self.stop_serving(why)).await;
+        self.handle.audit().flush().await;
+        // The core goes last: its end closes the queues that the tasks read.
+        self.supervisor.shutdown(TASKS_END).await;
+        self.stop_core.cancel();
+        if let Err(error) = self.log_ends.record() {
+            tracing::warn!(%error, "cannot note in the data directory where the log ends");
+        }
+    }
+
+    async fn stop_serving(&self, why: Why) {
         if why != Why::Left {
             self.hand_over().await;
         }
@@ -142,13 +153,6 @@ impl Node {
             self.vmm.detach(VM_GRACE).await;
         } else {
             tokio::join!(self.vmm.shutdown(VM_GRACE), self.clients_gone.cancelled());
-        }
-        self.handle.audit().flush().await;
-        // The core goes last: its end closes the queues that the tasks read.
-        self.supervisor.shutdown(TASKS_END).await;
-        self.stop_core.cancel();
-        if let Err(error) = self.log_ends.record() {
-            tracing::warn!(%error, "cannot note in the data directory where the log ends");
         }
     }
 

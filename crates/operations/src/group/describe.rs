@@ -1,6 +1,7 @@
 //! `group.describe`: shows a consumer group: its members, and how far it is.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use coordinator::{GroupsReply, GroupsRequest, TopicOffsets};
 use metadata::CoordinatorKind;
@@ -31,6 +32,9 @@ struct Output {
     coordinator: Option<String>,
     /// Records that it has yet to read, as far as known.
     lag: i64,
+    /// Records that were deleted before it had read them.
+    #[serde(default)]
+    missed: i64,
     members: Vec<MemberView>,
     partitions: Vec<PartitionView>,
     /// Of a share group: the settings that were changed.
@@ -56,8 +60,11 @@ struct PartitionView {
     offset: Option<i64>,
     /// Offset after the last record; null while unknown.
     end: Option<i64>,
-    /// Records in between.
+    /// Records in between that are still kept.
     lag: Option<i64>,
+    /// Those that are deleted. A share group counts all since its last reset.
+    #[serde(default)]
+    missed: i64,
     /// The member that reads it; null in a share group, where all do.
     member: Option<String>,
 }
@@ -88,11 +95,14 @@ async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
     }
     let asked = ask_every_node(&call, &metadata).await;
     let leaders = crate::common::leaders(&asked);
-    let end = |topic: &str, partition| crate::topic::high_watermark(&metadata, &leaders, topic, partition);
-    let mut partitions = partitions(&membership.members, &offsets, end);
+    let kept = |topic: &str, partition| crate::topic::kept_offsets(&metadata, &leaders, topic, partition);
+    let mut partitions = partitions(&membership.members, &offsets, kept);
     for view in partitions.iter_mut().filter(|_| membership.kind == coordinator::GroupKind::Share) {
         let progress = membership.deliveries.get(&(view.topic.clone(), view.partition));
-        view.lag = progress.zip(view.end).map(|(progress, end)| progress.lag(end));
+        let known = progress.zip(kept(&view.topic, view.partition));
+        view.lag = known.clone().map(|(progress, kept)| progress.unfinished(kept));
+        let noted = progress.and_then(|progress| progress.missed).map_or(0, |missed| missed.count.cast_signed());
+        view.missed = noted + known.map_or(0, |(progress, kept)| progress.unfinished(0..kept.start));
         view.member = None;
     }
     let coordinator = metadata.coordinator(CoordinatorKind::ConsumerGroups, &group);
@@ -107,6 +117,7 @@ async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
         generation: membership.generation,
         coordinator: coordinator.map(|(node, _)| node_name(&metadata, *node)),
         lag: partitions.iter().filter_map(|partition| partition.lag).sum(),
+        missed: partitions.iter().map(|partition| partition.missed).sum(),
         members: membership.members.into_iter().map(member_view).collect(),
         partitions,
     })
@@ -126,7 +137,7 @@ fn member_view(member: Member) -> MemberView {
 fn partitions(
     members: &[Member],
     offsets: &BTreeMap<String, TopicOffsets>,
-    end: impl Fn(&str, i32) -> Option<i64>,
+    kept: impl Fn(&str, i32) -> Option<Range<i64>>,
 ) -> Vec<PartitionView> {
     let mut readers = BTreeMap::new();
     for member in members {
@@ -138,9 +149,11 @@ fn partitions(
     let committed: BTreeMap<_, _> = committed.collect();
     let all: BTreeSet<_> = readers.keys().chain(committed.keys()).cloned().collect();
     let view = |at: (String, i32)| {
-        let (offset, end) = (committed.get(&at).copied(), end(&at.0, at.1));
-        let lag = offset.zip(end).map(|(offset, end)| (end - offset).max(0));
-        PartitionView { member: readers.get(&at).cloned(), topic: at.0, partition: at.1, offset, end, lag }
+        let (offset, kept) = (committed.get(&at).copied(), kept(&at.0, at.1));
+        let (end, known) = (kept.as_ref().map(|kept| kept.end), offset.zip(kept));
+        let lag = known.as_ref().map(|(offset, kept)| (kept.end - kept.start.max(*offset)).max(0));
+        let missed = known.filter(|(offset, _)| *offset >= 0).map_or(0, |(offset, kept)| (kept.start - offset).max(0));
+        PartitionView { member: readers.get(&at).cloned(), topic: at.0, partition: at.1, offset, end, lag, missed }
     };
     all.into_iter().map(view).collect()
 }
@@ -155,6 +168,9 @@ fn text(output: Output) -> String {
         human::optional(output.coordinator, "-"),
         output.lag
     );
+    if output.missed > 0 {
+        text += &format!("\nmissed       {} (deleted before they were read)", output.missed);
+    }
     if !output.settings.is_empty() {
         text += &format!("\nsettings     {}", human::pairs(&output.settings));
     }

@@ -47,7 +47,7 @@ const COLUMNS: &[Column] = &[
 
 pub(crate) fn operation() -> Operation<Ports> {
     Operation::new("group.lag", "Show how far behind each consumer group is", (Method::Get, "/v1/group-lag"), run)
-        .docs("Counts the records after each group's committed offsets. `group describe` shows them by partition.")
+        .docs("Counts the records after each group's committed offsets that are still kept. `group describe` shows them by partition.")
         .examples(&[Example {
             command: "muster group lag --topic orders",
             says: "who reads orders, and who is behind",
@@ -83,8 +83,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
             });
             let each = offsets.iter().flat_map(|(topic, it)| it.partitions.iter().map(move |one| (topic, one)));
             let lags = each.map(|(topic, (partition, committed))| {
-                let end = crate::topic::high_watermark(&metadata, &leaders, topic, *partition)?;
-                Some(end - committed.consumed().clamp(0, end))
+                Some(committed.lag(&crate::topic::kept_offsets(&metadata, &leaders, topic, *partition)?))
             });
             let lag = lags.sum();
             if input.topic.is_none() || !offsets.is_empty() {

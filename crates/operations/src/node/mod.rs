@@ -96,6 +96,27 @@ pub(crate) fn load(metadata: &Metadata, node: NodeId) -> (usize, usize) {
     (replicas, vms)
 }
 
+fn without_majority(metadata: &Metadata, group: &metadata::PartitionRecord) -> String {
+    let volume = metadata.volume_of(group);
+    let snapshot = volume.and_then(|volume| volume.snapshots.iter().find(|it| it.group == Some(group.group)));
+    let (what, kind) = match snapshot {
+        Some(snapshot) => (format!("snapshot {} of {}", snapshot.name, group.title()), "snapshot"),
+        None if volume.is_some() => (group.title(), "volume"),
+        None => (format!("partition {}", group.title()), "topic"),
+    };
+    format!(
+        "{what} has no majority without it: delete that {kind}, or keep it with `muster recover` on a node that has a replica"
+    )
+}
+
+/// A volume gives up a sound replica only if those that stay are sound too.
+fn kept_for(metadata: &Metadata, group: &metadata::PartitionRecord) -> Option<String> {
+    let full = group.replicas.iter().find(|it| !it.retired && metadata.is_replica_full(group.group, it.node))?;
+    let name = metadata.member_name(full.node);
+    let stays = metadata.replica_plan(group).keep.contains(full);
+    stays.then(|| format!("the replica of {} on {name} waits for space: free some there, or add a node", group.title()))
+}
+
 /// Why a node that is to leave cannot: VMs that are tied to it, or partitions whose replicas fit on no other node.
 pub(crate) fn kept_by(metadata: &Metadata, node: NodeId) -> Option<String> {
     if !goes_already(metadata, node) {
@@ -110,12 +131,15 @@ pub(crate) fn kept_by(metadata: &Metadata, node: NodeId) -> Option<String> {
     let is_dead = |node| metadata.nodes.get(&node).is_some_and(|it| it.lifecycle == NodeLifecycle::Removing);
     let lacks_majority = |group: &&metadata::PartitionRecord| {
         let voters = || group.replicas.iter().filter(|it| it.voter);
-        on(group, node) && 2 * voters().filter(|it| is_dead(it.node)).count() >= voters().count()
+        let dead = voters().filter(|it| is_dead(it.node)).count();
+        // One of two voters goes on alone.
+        on(group, node) && 2 * dead >= voters().count() && (dead, voters().count()) != (1, 2)
     };
-    if let Some(volume) = metadata.partitions.values().filter(lacks_majority).find_map(|it| it.volume()) {
-        return Some(format!(
-            "volume {volume} has no majority without it: delete that volume, or keep it with `muster recover` on a node that has a replica"
-        ));
+    if let Some(group) = metadata.partitions.values().find(lacks_majority) {
+        return Some(without_majority(metadata, group));
+    }
+    if let Some(reason) = metadata.partitions.values().filter(|it| on(it, node)).find_map(|it| kept_for(metadata, it)) {
+        return Some(reason);
     }
     let nowhere = |partition: &&metadata::PartitionRecord| {
         let room = metadata.nodes.keys().any(|other| metadata.takes_replicas(*other) && !on(partition, *other));

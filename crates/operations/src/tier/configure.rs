@@ -64,7 +64,7 @@ impl TierSettings {
 
 pub(super) fn operation() -> Operation<Ports> {
     Operation::new("tier.configure", "Set the store of tiered topics", (Method::Put, "/v1/tier"), run)
-        .docs("It replaces all earlier settings, and each running node tries the store first. While topics are tiered, it must be the same store or a complete copy.")
+        .docs("It replaces all earlier settings, and each running node tries the store first. While topics have objects, it must be the same store or a complete copy.")
         .examples(&[Example { command: "muster tier configure s3://records/muster --keys-secret s3", says: "then set `remote.storage.enable=true` for topics" }])
         .changes_state(Permission::Admin, Idempotency::Keyed)
         .positional(&["store"])
@@ -78,7 +78,7 @@ async fn run(call: Call<Ports>, settings: TierSettings) -> Result<TierSettings, 
     }
     let mut store = settings.clone().checked(metadata.tiers.store.as_ref())?;
     call.resolved("store", &store.location);
-    let is_unused = metadata.check_store_unused(false).is_ok();
+    let is_unused = metadata.is_store_replaceable();
     let hint = if is_unused {
         "`muster tier configure --help` lists the settings"
     } else {
@@ -106,8 +106,10 @@ async fn run(call: Call<Ports>, settings: TierSettings) -> Result<TierSettings, 
         .store
         .as_ref()
         .is_some_and(|old| (&old.location, &old.endpoint) != (&store.location, &store.endpoint));
-    if let Some(topic) =
-        metadata.topics.values().find(|it| moves && stream::topic::Tiering::of(&it.config).is_some_and(|it| it.uploads))
+    if let Some(topic) = metadata
+        .topics
+        .values()
+        .find(|it| moves && !is_unused && stream::topic::Tiering::of(&it.config).is_some_and(|it| it.uploads))
     {
         return Err(OpError::failed_precondition(format!("topic {} still uploads to the old store", topic.name))
             .hint("set its remote.log.copy.disable=true, and then complete the copy"));

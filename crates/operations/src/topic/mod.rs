@@ -156,15 +156,15 @@ fn caveats(config: &[(String, String)]) -> Vec<String> {
         .collect()
 }
 
-/// Where a partition ends, if one of the [`crate::common::leaders`] has told.
-pub(crate) fn high_watermark(
+/// The offsets that a partition has, if one of the [`crate::common::leaders`] has told.
+pub(crate) fn kept_offsets(
     metadata: &Metadata,
     leaders: &BTreeMap<GroupId, (base::NodeId, &GroupView)>,
     topic: &str,
     partition: i32,
-) -> Option<i64> {
+) -> Option<std::ops::Range<i64>> {
     let group = metadata.topics.get(topic)?.partitions.get(usize::try_from(partition).ok()?)?;
-    leaders.get(group)?.1.high_watermark
+    leaders.get(group)?.1.offsets()
 }
 
 /// The cluster's state. The leader is only asked if this node does not know the topic.

@@ -1,4 +1,4 @@
-//! The calls that came with cluster version 5, under the names of their services.
+//! The calls that came with cluster version 5 or later, under the names of their services.
 
 use base::{ClusterVersion, GroupId, NodeId, VmId, Wall};
 use metadata::links::LinkSpec;
@@ -26,7 +26,7 @@ where
 }
 
 #[test]
-fn calls_of_version_5() {
+fn calls_since_version_5() {
     let mut fixtures = Fixtures::of(env!("CARGO_MANIFEST_DIR"), "calls");
     let texts = |text: &str| vec![text.to_owned()];
 
@@ -53,6 +53,7 @@ fn calls_of_version_5() {
         downloaded_bytes: 3,
         deleted_objects: 4,
         pending_bytes: 5,
+        newer_object: None,
     };
     check(&mut fixtures, &GetTierReport, &tier);
 
@@ -76,5 +77,15 @@ fn calls_of_version_5() {
     fixtures.encoding(V5, "move-progress", &progress);
     check(&mut fixtures, &CountRelays {}, &1);
     fixtures.encoding(V5, AwaitEgress::SERVICE, &AwaitEgress { vm: VmId(1), revision: 2 });
+
+    let tier = Some(TierReport { newer_object: Some("path".into()), ..TierReport::default() });
+    let missed_by_queues = Some([("group".into(), coordinator::share::Missed { count: 1, at: Wall(2) })].into());
+    let health = HealthReport {
+        tier,
+        filled_volumes: Some([("data".into(), 99)].into()),
+        missed_by_queues,
+        ..HealthReport::default()
+    };
+    fixtures.encoding(ClusterVersion::V6, "health", &health);
     fixtures.finish();
 }

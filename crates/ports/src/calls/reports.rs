@@ -156,6 +156,12 @@ pub struct HealthReport {
     pub volumes: BTreeMap<GroupId, volume::Status>,
     #[n(11)]
     pub tier: Option<crate::TierReport>,
+    /// How full the volumes of its guests are, in percent, if that may need an alert.
+    #[n(12)]
+    pub filled_volumes: Option<BTreeMap<String, u8>>,
+    /// The share groups that it coordinates and that have missed records.
+    #[n(13)]
+    pub missed_by_queues: Option<BTreeMap<String, coordinator::share::Missed>>,
 }
 
 impl HealthReport {

@@ -51,4 +51,7 @@ pub struct TierReport {
     /// The bytes that wait for their upload in the partitions that the node leads.
     #[n(5)]
     pub pending_bytes: u64,
+    /// This object shows that the node runs on an old copy of its data directory.
+    #[n(6)]
+    pub newer_object: Option<String>,
 }

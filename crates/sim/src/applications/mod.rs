@@ -1,4 +1,4 @@
-//! Applications with transactions and consumer groups (`--transactions`), on a topic of their own.
+//! Applications with transactions and consumer groups (the workload `transactions`), on a topic of their own.
 //!
 //! | clients | file |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! Background work (`--background`): each process runs the real crate `workers`, under all faults of the run.
+//! Background work: each process runs the real crate `workers`, under all faults of the run.
 //!
 //! | part | where |
 //! |---|---|
@@ -20,11 +20,12 @@ mod streams;
 mod tasks;
 mod twins;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
-use base::{GroupId, hash64};
+use base::{GroupId, NodeId, hash64};
 use engine::{Request, RequestError, Target};
+use itertools::Itertools;
 use metadata::Metadata;
 use stream::Update;
 
@@ -63,9 +64,7 @@ impl Background {
     pub fn new(cfg: &SimConfig) -> Background {
         let outside = Shared::new(hash64(&[cfg.seed, 95]), !cfg.faults.0.is_empty());
         let mut clients = Tasks::default();
-        if cfg.background {
-            clients::start(cfg, &outside, &mut clients);
-        }
+        clients::start(cfg, &outside, &mut clients);
         Background {
             outside,
             processes: BTreeMap::new(),
@@ -98,9 +97,31 @@ impl World {
         for what in take(&mut outside.counts) {
             *self.stats.background.entry(what).or_default() += 1;
         }
+        let deleted_volumes = take(&mut outside.deleted_volumes);
         drop(outside);
+        deleted_volumes.iter().for_each(|(node, volume)| self.volume_deleted(*node, volume));
         if let Some((invariant, detail)) = violation {
             self.fail(invariant, detail);
+        }
+    }
+
+    /// The faults and operators' actions that the background work has met.
+    pub fn background_incidents(&self) -> BTreeSet<&'static str> {
+        self.background.outside.lock().incidents.clone()
+    }
+
+    /// The space that the images of volumes find on a node.
+    pub fn free_bytes(&self, node: NodeIx) -> u64 {
+        self.background.outside.lock().host(self.nodes[node].id()).room.free_bytes()
+    }
+
+    /// A hypervisor copies the file of a local volume to another host. Without an `origin`, it has only begun.
+    pub fn copy_volume_file(&mut self, id: u64, origin: Option<NodeId>, to: NodeId) {
+        let mut outside = self.background.outside.lock();
+        let file = origin.and_then(|node| outside.host(node).volumes.get(&(id, None)).cloned());
+        let files = &mut outside.host(to).volumes;
+        if origin.is_none() || files.contains_key(&(id, None)) {
+            files.insert((id, None), file.unwrap_or_default());
         }
     }
 
@@ -183,7 +204,7 @@ impl World {
     /// Tells the checkers of the command at `index`, which was committed just now.
     pub fn background_sees_command(&mut self, index: u64, before: Option<&Metadata>) {
         let (Some(before), Some(after)) = (before, self.checks.commands.last()) else { return };
-        if !self.cfg.background {
+        if !self.cfg.runs_workers() {
             return;
         }
         for topic in after.restoring().into_iter().flat_map(|staged| &staged.topics) {
@@ -203,7 +224,7 @@ impl World {
 
     /// Tells the checkers of records that a node shows to its readers.
     pub fn background_sees_records(&mut self, group: GroupId, update: &Update) {
-        if self.cfg.background {
+        if self.cfg.runs_workers() {
             self.background.outside.lock().published(group, update);
         }
     }
@@ -215,9 +236,10 @@ impl World {
             return background.processes.is_empty();
         }
         if self.queue.now > *background.finish_by.get_or_insert(self.queue.now + FINISH) {
-            let awaited = background.outside.lock().awaited.pop_first();
+            let (awaited, unfinished) =
+                background.outside.with(|it| (it.awaited.pop_first(), take(&mut it.unfinished)));
             let (invariant, detail) = awaited.unwrap_or(("background work finishes", "a client hangs".to_owned()));
-            self.fail(invariant, detail);
+            self.fail(invariant, format!("{detail}; unfinished: {}", unfinished.iter().format(", ")));
         }
         false
     }

@@ -1,9 +1,10 @@
 //! Everything around the workers that outlives a process: stores, files, links, and the checkers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{GroupId, NodeId, SplitMix64};
+use compute::VolumeRecord;
 use futures::channel::oneshot;
 use metadata::{AUDIT_TOPIC, Command, ImageChange, Metadata, OFFSETS_TOPIC, console_topic};
 use parking_lot::{Mutex, MutexGuard};
@@ -12,9 +13,10 @@ use stream::Update;
 use super::process::ProcessHandle;
 use super::streams::Links;
 use super::twins::{ErlangNodes, Host, StoreFiles};
+use crate::Workload;
 use crate::check::background::{
-    Alerts, Backups, Holders, Images, OwnTopics, Webhooks, alerts, apps, balance, images, jobs, own_topics, queue,
-    sleep, tiers, volumes,
+    Alerts, Backups, Holders, Images, OwnTopics, Webhooks, alerts, apps, balance, images, jobs, links, own_topics,
+    queue, sleep, tiers, volumes,
 };
 use crate::time::{Nanos, ms};
 
@@ -56,13 +58,19 @@ pub struct Outside {
     pub inputs: BTreeMap<base::VmId, Vec<u8>>,
     pub backups: Backups,
     pub holders: Holders,
+    pub mirrors: links::Mirrors,
     pub images: Images,
     pub own_topics: OwnTopics,
     pub webhooks: Webhooks,
     pub violation: Option<(&'static str, String)>,
     /// The invariants that clients wait for in the end, each with what is still missing.
     pub awaited: BTreeMap<&'static str, String>,
+    pub unfinished: BTreeSet<Workload>,
+    /// The worker of a node has deleted the files of these local volumes, and the world has not been told yet.
+    pub deleted_volumes: Vec<(NodeId, VolumeRecord)>,
     pub counts: Vec<&'static str>,
+    /// The faults and operators' actions among those counts.
+    pub incidents: BTreeSet<&'static str>,
     timers: BTreeMap<Nanos, Vec<oneshot::Sender<()>>>,
 }
 
@@ -109,12 +117,16 @@ impl Shared {
             inputs: BTreeMap::new(),
             backups: Backups::default(),
             holders: Holders::default(),
+            mirrors: links::Mirrors::default(),
             images: Images::default(),
             own_topics: OwnTopics::default(),
             webhooks: Webhooks::default(),
             violation: None,
             awaited: BTreeMap::new(),
+            unfinished: BTreeSet::new(),
+            deleted_volumes: Vec::new(),
             counts: Vec::new(),
+            incidents: BTreeSet::new(),
             timers: BTreeMap::new(),
         })))
     }
@@ -152,13 +164,18 @@ impl Shared {
         let mut outside = self.lock();
         let strikes = outside.has_faults && !outside.calm && outside.random.below(1_000) < per_mille;
         if strikes {
-            outside.counts.push(name);
+            outside.note_incident(name);
         }
         strikes
     }
 
     pub fn count(&self, what: &'static str) {
         self.lock().counts.push(what);
+    }
+
+    /// Counts an operator's action.
+    pub fn acted(&self, what: &'static str) {
+        self.lock().note_incident(what);
     }
 
     pub fn is_closing(&self) -> bool {
@@ -177,6 +194,11 @@ impl Outside {
             // Dropping a timer fires it.
             due.remove();
         }
+    }
+
+    pub fn note_incident(&mut self, what: &'static str) {
+        self.counts.push(what);
+        self.incidents.insert(what);
     }
 
     pub fn host(&mut self, node: NodeId) -> &mut Host {
@@ -211,6 +233,8 @@ impl Outside {
             self.counts.extend((verdict == Ok(true)).then_some("moves of the balancer"));
             self.check(balance::RULES, verdict.map(drop));
         }
+        self.mirrors.committed(command);
+        self.volume.succeeded.extend(after.volumes.values().filter_map(|volume| volume.succeeded));
         self.webhooks.committed(after);
         self.holders.committed(after);
         self.images.committed(after);
@@ -220,7 +244,7 @@ impl Outside {
         if let Some(job) = &after.backups.job
             && before.backups.job.is_none()
         {
-            self.backups.began(job.began);
+            self.backups.began(job.began, self.volume.moment());
         }
         if let Some(Command::ChangeImages { change: ImageChange::Put { name, record, node } }) = command
             && !before.images.contains_key(name)
@@ -235,10 +259,14 @@ impl Outside {
         let is_staged = !self.state.topics.get(topic).is_some_and(|record| record.partitions.contains(&group));
         if is_staged || super::clients::is_compared(topic) {
             self.backups.published(group, update);
-        } else if topic == tiers::TOPIC {
-            if let Err((invariant, detail)) = self.tiered.entry(group).or_default().published(update) {
+            if is_staged && self.state.tiering_topic(group).is_some() {
+                self.tiered.entry(group).or_default().asked = i64::MAX;
+            }
+            if let Some(Err((invariant, detail))) = self.tiered.get_mut(&group).map(|log| log.published(update)) {
                 self.check(invariant, Err(detail));
             }
+        } else if topic == super::twins::source::TOPIC {
+            self.mirrors.published(group, update);
         } else if topic == AUDIT_TOPIC {
             for record in self.own_topics.new_records(group, update) {
                 let verdict = self.own_topics.audited(record);

@@ -44,6 +44,7 @@ pub struct ProcessHandle {
     pub audit: Arc<AuditBacklog>,
     pub consoles: tokio::sync::mpsc::Sender<ConsoleLines>,
     pub images: Arc<Images>,
+    pub shutdown: Arc<workers::Shutdown>,
     pub tiers: Arc<workers::Tiers>,
 }
 
@@ -71,6 +72,7 @@ impl WorkerProcess {
         let pace = workers::Pace {
             alert_delay: ALERT_DELAY,
             balance_interval,
+            condition_interval: Millis(200),
             tier_interval: Millis(100),
             tier_block_bytes: 1_000,
             tier_page_pieces: 3,
@@ -78,9 +80,10 @@ impl WorkerProcess {
         let workers = Workers::new(&context, &services, &ports, pace);
         let guests = outside.clone();
         services.answer(move |call| twins::programs::answer(guests.clone(), call));
-        let host = outside.clone();
+        let (host, tiers) = (outside.clone(), Arc::downgrade(&workers.tiers));
         services.answer(move |GetHealth| {
-            ready(Ok(HealthReport { disk_full: host.lock().host(me).disk_full, ..HealthReport::default() }))
+            let tier = tiers.upgrade().map(|tiers| tiers.report());
+            ready(Ok(HealthReport { disk_full: host.lock().host(me).disk_full, tier, ..HealthReport::default() }))
         });
         let mut tasks = Tasks::default();
         if outside.with(|outside| outside.columns.is_some()) {
@@ -100,6 +103,7 @@ impl WorkerProcess {
                 audit: ports.audit,
                 consoles: workers.consoles,
                 images: workers.images,
+                shutdown: workers.shutdown,
                 tiers: workers.tiers,
             },
             tasks,

@@ -221,6 +221,13 @@ impl Members {
         (last.voters.len() >= 3 && last.outgoing.is_empty()).then_some(*index)
     }
 
+    /// The voters of a group that is not being changed, and the index from which that holds.
+    #[must_use]
+    pub fn settled_voters(&self, group: GroupId) -> Option<(u64, &BTreeSet<ReplicaId>)> {
+        let (index, last) = self.configurations.get(&group)?.last_key_value()?;
+        last.outgoing.is_empty().then_some((*index, &last.voters))
+    }
+
     /// A node that has applied a group up to `applied` has this configuration.
     ///
     /// # Errors

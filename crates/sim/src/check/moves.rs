@@ -15,6 +15,7 @@ pub const NEWEST: &str = "a guest goes on with its newest data";
 pub const KEPT: &str = "a move deletes nothing that may be needed";
 pub const HARMLESS: &str = "losing the target before the commit costs nothing";
 pub const ENDS: &str = "every move ends in time";
+pub const PATIENT: &str = "a drain waits for a target that restarts";
 pub const THROTTLED: &str = "a drain moves few guests at a time";
 
 /// The version of a copy that is not complete.

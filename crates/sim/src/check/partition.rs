@@ -9,10 +9,10 @@ use base::{GroupId, Wall, hash64};
 use stream::topic::Retention;
 use stream::{CommittedBatch, Update};
 
+use crate::clients::keeps_order;
 use crate::queue::NodeIx;
 use crate::records;
 use crate::time::{Nanos, ms};
-use crate::workload::keeps_order;
 
 /// See the module.
 #[derive(Default)]

@@ -8,12 +8,17 @@ use wire::{Entry, EntryKind};
 
 use super::outages::Promise;
 use crate::node::SimNode;
+use crate::workloads::Workload;
 use crate::world::World;
 
 impl World {
     /// No guest executes under an assignment that the cluster has ended, whether or not its successor has started.
     pub fn check_holders(&mut self) {
-        let Some(state) = self.checks.commands.last().filter(|_| self.cfg.failover || self.cfg.moves) else { return };
+        let Some(state) =
+            self.checks.commands.last().filter(|_| self.cfg.has(Workload::Failover) || self.cfg.has(Workload::Moves))
+        else {
+            return;
+        };
         let stale = |it: &SimNode| {
             it.host.running().iter().filter(|(vm, _)| it.executes(**vm, self.queue.now)).find_map(|(vm, (epoch, _))| {
                 let holder = state.vms.get(vm).and_then(|vm| vm.assignment);

@@ -15,6 +15,7 @@ use wire::{Entry, EntryKind};
 use crate::queue::{Ev, NodeIx};
 use crate::requests::{CommandKind, Owner, What};
 use crate::time::ms;
+use crate::workloads::Workload;
 use crate::world::World;
 
 /// The name of the topic, the consumer group and the key.
@@ -129,7 +130,7 @@ impl World {
     }
 
     pub(super) fn guests_see_command(&mut self, index: u64) {
-        let Some(state) = self.checks.commands.last().filter(|_| self.cfg.failover) else { return };
+        let Some(state) = self.checks.commands.last().filter(|_| self.cfg.has(Workload::Failover)) else { return };
         let assigned = state.vms.values().filter(|vm| vm.service.is_some() && vm.assignment.is_some());
         let guests = &mut self.failover.guests;
         let before = std::mem::replace(&mut guests.current, assigned.map(|vm| vm.start_id()).collect());

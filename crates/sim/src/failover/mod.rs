@@ -1,4 +1,4 @@
-//! VMs that fail over (`--failover`): a user who runs three services, their consoles, and outages that outlast a lease.
+//! VMs that fail over: a user who runs three services, their consoles, and outages that outlast a lease.
 //! The shims are part of [`crate::vmhost::VmHost`]: a guest executes until its deadline, whether its node's process lives or not.
 
 mod checks;
@@ -8,7 +8,9 @@ mod outages;
 use std::collections::BTreeMap;
 
 use base::{GroupId, VmEpoch};
-use compute::{CONSOLE_PRODUCER_EPOCH, Policy, Restart, VmDesired, VmOptions, VmPhase, VmSpec, console_producer};
+use compute::{
+    CONSOLE_PRODUCER_EPOCH, Policy, Restart, VmDesired, VmOptions, VmPhase, VmRecord, VmSpec, console_producer,
+};
 use engine::{Acks, Produce, Request, Target};
 use metadata::{Command, Metadata, console_topic};
 use stream::{ProducerStamp, Record, encode_batch};
@@ -41,6 +43,10 @@ fn spec(memory_mib: u64, failover: bool) -> VmSpec {
     let policy = Policy { failover, restart: Restart::Always, spread: Some("services".into()), ..Policy::default() };
     let options = Some(Box::new(VmOptions { policy, ..VmOptions::default() }));
     VmSpec { cpus: 1, memory_mib, image: "minimal".into(), node: None, options }
+}
+
+fn is_service(vm: &VmRecord) -> bool {
+    SERVICES.contains(&vm.name.as_str()) && vm.service.is_some()
 }
 
 impl World {
@@ -96,7 +102,7 @@ impl World {
         let hosts = self.nodes.iter().filter(|it| it.runs() && it.recovered);
         let guests = hosts.flat_map(|it| it.host.running().iter().map(|(vm, (epoch, _))| (it.ix, *vm, *epoch)));
         for (node, vm, epoch) in guests.collect::<Vec<_>>() {
-            let vm = state.vms.get(&vm).filter(|vm| vm.service.is_some() && self.random.chance(100_000));
+            let vm = state.vms.get(&vm).filter(|vm| is_service(vm) && self.random.chance(100_000));
             let Some(topic) = vm.and_then(|vm| state.topics.get(&console_topic(&vm.name))) else { continue };
             let group = topic.partitions[0];
             self.failover.lines += 1;

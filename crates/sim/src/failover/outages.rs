@@ -8,11 +8,11 @@ use metadata::{Command, CommandEnvelope, Metadata};
 use multiraft::Role;
 use wire::{Channel, PeerMessage};
 
-use crate::config::Fault;
 use crate::queue::NodeIx;
 use crate::schedule::{End, Injection, Shot};
 use crate::time::{Nanos, ms};
 use crate::vmhost::VmHost;
+use crate::workloads::Workload;
 use crate::world::World;
 
 const FIRST: Nanos = ms(4_000);
@@ -73,7 +73,7 @@ pub(super) enum Promise {
 
 impl World {
     fn first_outage(&self) -> Option<Outage> {
-        let any = self.cfg.failover && !self.cfg.faults.0.is_empty();
+        let any = self.cfg.has(Workload::Failover) && !self.cfg.faults.0.is_empty();
         any.then(|| OUTAGES[(self.cfg.seed % OUTAGES.len() as u64) as usize])
     }
 
@@ -98,7 +98,7 @@ impl World {
         };
         // A leader's own renewals do not cross the network, and its restart takes an election.
         let of_follower = matches!(outage, Outage::Growth | Outage::RenewalRacesExpiry | Outage::QuickRestart);
-        let running = state.vms.values().filter(|vm| vm.service.is_some() && vm.phase == VmPhase::Running);
+        let running = state.vms.values().filter(|vm| super::is_service(vm) && vm.phase == VmPhase::Running);
         let placed = running.filter_map(|vm| Some((vm, *self.places.get(&vm.assignment?.node)?)));
         let victims: Vec<_> =
             placed.filter(|(_, node)| self.nodes[*node].runs() && !(of_follower && self.leads_meta(*node))).collect();
@@ -106,8 +106,7 @@ impl World {
         self.trace.node(now, node, || format!("outage: {outage:?}"));
         self.failover.outages += 1;
         let promise = self.begin_outage(outage, node, vm);
-        let calm =
-            self.cfg.faults.0.iter().all(|fault| *fault == Fault::Drift) && !self.nodes.iter().any(|it| it.retired);
+        let calm = self.is_calm() && !self.nodes.iter().any(|it| it.retired);
         self.failover.promise = promise.filter(|_| calm && vm.fencing() == Fencing::On);
     }
 

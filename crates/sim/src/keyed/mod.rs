@@ -1,4 +1,4 @@
-//! Clients of a compacted topic (`--compaction`): writers of keys and tombstones, with and without transactions, and on each
+//! Clients of a compacted topic (the workload `compaction`): writers of keys and tombstones, with and without transactions, and on each
 //! node a consumer that scans the replica there again and again, whether it leads or not.
 
 mod scans;

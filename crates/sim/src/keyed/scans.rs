@@ -11,6 +11,7 @@ use crate::queue::{Ev, NodeIx};
 use crate::records;
 use crate::requests::{Outcome, Owner, What};
 use crate::time::ms;
+use crate::workloads::Workload;
 use crate::world::World;
 
 const KEEPS: &str = "compaction keeps the last record of each key";
@@ -27,7 +28,7 @@ pub(super) struct Replica {
 impl World {
     /// A node has news for the readers of a partition.
     pub fn keyed_see(&mut self, node: NodeIx, group: GroupId, update: &Update) {
-        if !self.cfg.compaction || self.compacted_group() != Some(group) {
+        if !self.cfg.has(Workload::Compaction) || self.compacted_group() != Some(group) {
             return;
         }
         let known = self.checks.compaction.end();
@@ -97,6 +98,7 @@ impl World {
             scan.keys.clear();
         }
         self.stats.reads += 1;
+        self.count("compacted topics scanned");
         self.check(KEEPS, verdict.map_err(|why| format!("n{node}: {why}")));
     }
 }

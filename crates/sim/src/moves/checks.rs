@@ -6,7 +6,8 @@ use compute::{VmAction, VmDesired, VmPhase, VmRecord};
 use metadata::{Command, Metadata, NodeLifecycle};
 
 use super::strikes::Moment;
-use crate::check::moves::{DECIDED, Data, Decision, ENDS, HARMLESS, KEPT, NEWEST, ONE_GUEST, THROTTLED};
+use crate::check::moves::{DECIDED, Data, Decision, ENDS, HARMLESS, KEPT, NEWEST, ONE_GUEST, PATIENT, THROTTLED};
+use crate::node::SimNode;
 use crate::queue::NodeIx;
 use crate::time::{Nanos, ms};
 use crate::world::World;
@@ -110,6 +111,9 @@ impl World {
         for vm in after.vms.values() {
             let Some(earlier) = before.vms.get(&vm.id) else { continue };
             self.check(KEPT, keeps_root(earlier, vm, before));
+            if matches!(self.checks.commands.command(index), Some(Command::EvictVm { vm: id, .. }) if *id == vm.id) {
+                self.check_eviction(earlier, before);
+            }
             if let Some(migration) = vm.last_migration().filter(|it| !has_stage_of(earlier, it)) {
                 self.move_changed(index, migration, earlier, &after);
             }
@@ -148,6 +152,21 @@ impl World {
             }
         }
         self.move_reaches(moment, earlier.id, migration.id);
+    }
+
+    /// A target that merely restarts is worth waiting for.
+    fn check_eviction(&mut self, vm: &VmRecord, state: &Metadata) {
+        let source = vm.assignment.and_then(|it| self.machine_of(it.node));
+        let drains =
+            |it: &&SimNode| state.nodes.get(&it.id()).is_some_and(|it| it.lifecycle == NodeLifecycle::Draining);
+        let is_heard = source.filter(drains).is_some_and(|it| self.meta_leader() == Some(it.ix));
+        let has_failed = vm.migration().is_some_and(|it| !it.failed_on.is_empty());
+        let is_movable = vm.name.contains("leased") && vm.phase == VmPhase::Running && !has_failed && is_heard;
+        let restarts = |it: &&SimNode| it.core.is_none() && !it.retired && state.takes_replicas(it.id());
+        if let Some(target) = self.nodes.iter().find(restarts).filter(|_| is_movable && self.is_calm()).map(|it| it.ix)
+        {
+            self.fail(PATIENT, format!("n{target} only restarts, and a drain ends {vm:?}"));
+        }
     }
 
     fn check_drain(&mut self, begun: &Migration, state: &Metadata) {

@@ -8,6 +8,7 @@ use engine::Event;
 
 use super::MoveEvent;
 use super::strikes::Moment;
+use crate::check::moves::Data;
 use crate::queue::{Ev, NodeIx};
 use crate::time::{Nanos, ms};
 use crate::vmhost::{Progress, Transfer, report_of};
@@ -101,6 +102,9 @@ impl World {
             (Stream::Flows(target), Progress::Finishing { halted_at, .. }) => {
                 for data in self.nodes[node].host.data(vm) {
                     self.checks.moves.copied(self.nodes[node].id(), own.peer, data);
+                    if let Data::Volume(id) = data {
+                        self.copy_volume_file(id, Some(self.nodes[node].id()), own.peer);
+                    }
                 }
                 self.advance(node, own, Progress::Sent { halted_at });
                 self.advance(target, own, Progress::Syncing);
@@ -121,6 +125,9 @@ impl World {
         }
         for data in self.nodes[target].host.data(vm) {
             self.checks.moves.copy_begun(own.peer, data);
+            if let Data::Volume(id) = data {
+                self.copy_volume_file(id, None, own.peer);
+            }
         }
         let halts_at = self.queue.now + ms(self.random.between(10, 800));
         self.advance(node, own, Progress::Sending { session, halts_at });

@@ -1,5 +1,5 @@
 //! Live migration. The hosts of every run copy guests ([`copies`]) and are watched by the checkers ([`checks`]), because every
-//! drain moves guests. `--moves` adds a [`user`] who moves VMs all the time, their local [`volumes`], and [`strikes`] at each
+//! drain moves guests. The workload `moves` adds a [`user`] who moves VMs all the time, their local [`volumes`], and [`strikes`] at each
 //! step of a move.
 
 mod checks;

@@ -8,7 +8,6 @@ use metadata::{Command, MoveChange};
 use multiraft::Role;
 
 use super::MoveEvent;
-use crate::config::Fault;
 use crate::queue::{Ev, NodeIx};
 use crate::schedule::{End, Shot};
 use crate::time::{Nanos, ms, us};
@@ -94,11 +93,6 @@ pub(super) struct Trap {
 }
 
 impl World {
-    /// Whether nothing goes wrong but what the workload brings itself.
-    pub(super) fn is_calm(&self) -> bool {
-        self.cfg.faults.0.iter().all(|fault| *fault == Fault::Drift)
-    }
-
     pub(super) fn meta_leader(&self) -> Option<NodeIx> {
         let term = self.checks.elections.term_of(GroupId::META);
         self.nodes.iter().position(|it| {
@@ -185,7 +179,14 @@ impl World {
         };
         // A drain restarts a guest that it cannot move.
         let stays = source.is_some_and(|node| self.nodes[node].order.is_none());
-        if victim == Victim::Target && self.is_calm() && stays && self.checks.moves.decision(migration.id).is_none() {
+        // Of two nodes, one is the only voter.
+        let leaves_majority = self.nodes.len() > 2 || target != self.meta_leader() && self.meta_leader().is_some();
+        if victim == Victim::Target
+            && self.is_calm()
+            && stays
+            && leaves_majority
+            && self.checks.moves.decision(migration.id).is_none()
+        {
             self.moves.spared = Some((migration.clone(), None));
         }
         let is_long = outage != Outage::KillHypervisor && self.random.chance(200_000);

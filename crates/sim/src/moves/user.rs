@@ -1,4 +1,4 @@
-//! The user of `--moves`, who keeps VMs of every kind running, and moves them to and fro.
+//! The user of the workload `moves`, who keeps VMs of every kind running, and moves them to and fro.
 
 use base::NodeId;
 use compute::{Disks, Policy, Restart, VmDesired, VmOptions, VmPhase, VmRecord, VmSpec, VolumeChange, VolumeMount};

@@ -28,7 +28,7 @@ impl Content {
     }
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct CachedFile {
     cached: Content,
     durable: Content,
@@ -65,7 +65,7 @@ impl CachedFile {
 }
 
 /// `None` while its files do not exist.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Image(Option<[CachedFile; 3]>);
 
 impl Image {
@@ -98,6 +98,8 @@ impl Image {
 pub struct Access<'a> {
     pub image: &'a mut Image,
     pub mood: DiskMood,
+    /// A mood makes the disk full whatever this says, which is the harder case.
+    pub free_bytes: u64,
     /// The process dies after so many changes.
     pub changes_left: u64,
 }
@@ -175,8 +177,7 @@ impl Files for Access<'_> {
         Ok(())
     }
 
-    /// A full disk comes without a warning here, which is the harder case.
-    fn is_short_of_space(&mut self) -> bool {
-        false
+    fn free_bytes(&mut self) -> u64 {
+        self.free_bytes
     }
 }

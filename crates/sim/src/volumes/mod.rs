@@ -1,4 +1,5 @@
-//! The images of replicated volumes. They share the faults of their node's disk, and also stick, fill up and rot by themselves.
+//! The images of replicated volumes. They share the faults of their node's disk, and also stick, fill up, rot and go
+//! back in time by themselves.
 
 mod files;
 
@@ -26,6 +27,8 @@ pub struct Images {
     under_way: BTreeMap<(GroupId, u64), Pending>,
     stuck_until: Nanos,
     full_until: Nanos,
+    /// The files of a group as they once were.
+    old_copy: Option<(GroupId, Image)>,
 }
 
 impl Images {
@@ -35,7 +38,12 @@ impl Images {
             std::mem::take(&mut self.under_way).into_iter().filter(|(_, (_, result))| result.is_none())
         {
             let image = self.all.entry(group).or_default();
-            drop(op.carry_out(&mut Access { image, mood: DiskMood::default(), changes_left: random.below(4) }));
+            drop(op.carry_out(&mut Access {
+                image,
+                mood: DiskMood::default(),
+                free_bytes: u64::MAX,
+                changes_left: random.below(4),
+            }));
         }
         self.all.values_mut().filter(|_| loses_power).for_each(|image| image.lose_power(random));
     }
@@ -49,10 +57,11 @@ impl World {
     }
 
     fn carry_out_on_image(&mut self, node: NodeIx, group: GroupId, op: &Op) -> Result<Done> {
-        let mood = self.image_mood(node);
+        let (mood, free_bytes) = (self.image_mood(node), self.free_bytes(node));
         op.carry_out(&mut Access {
             image: self.nodes[node].images.all.entry(group).or_default(),
             mood,
+            free_bytes,
             changes_left: u64::MAX,
         })
     }
@@ -65,7 +74,7 @@ impl World {
             self.checks.logs.removed(node, group);
             self.checks.contact.removed(node, group);
         }
-        let longest = self.image_mood(node).slow + if op == Op::Sync { ms(150) } else { ms(2) };
+        let longest = self.image_mood(node).slow + if matches!(op, Op::Sync(_)) { ms(150) } else { ms(2) };
         let result = self.random.chance(500_000).then(|| self.carry_out_on_image(node, group, &op));
         if self.nodes[node].images.under_way.insert((group, token), (op, result)).is_some() {
             self.fail(
@@ -94,6 +103,8 @@ impl World {
         let state = self.checks.commands.last();
         let is_in_use = state.is_some_and(|state| state.volumes.values().any(|it| it.group() == Some(group)));
         let may_rot = is_in_use && self.cfg.rots_images() && node == (self.cfg.seed / 2) as usize % self.nodes.len();
+        // Checkpoints from before cluster version 6 do not tell an old image.
+        let may_go_back = may_rot && !self.nemesis.has(crate::Fault::Upgrade);
         let images = &mut self.nodes[node].images;
         let until = self.queue.now + ms(self.random.between(500, 5_000));
         let fault = match self.random.below(4_000) {
@@ -105,11 +116,29 @@ impl World {
                 images.full_until = until;
                 "full-image"
             }
+            50..70 if may_go_back && images.old_copy.is_none() => {
+                let mut copy = images.all.entry(group).or_default().clone();
+                copy.lose_power(&mut self.random);
+                images.old_copy = Some((group, copy));
+                return;
+            }
             ..50 if may_rot && images.all.entry(group).or_default().rot(&mut self.random).is_some() => "rotten-image",
             _ => return,
         };
         self.trace.node(self.queue.now, node, || format!("has a {fault}"));
         self.stats.fault(fault);
+    }
+
+    /// A stopped node may find an older copy of an image at its next start, if two other replicas vote.
+    pub fn put_back_old_image(&mut self, node: NodeIx) {
+        let Some((group, copy)) = self.nodes[node].images.old_copy.take() else { return };
+        let is_spare = self.checks.commands.last().is_some_and(|state| state.voters(group) >= 3);
+        let present = self.nodes[node].images.all.get_mut(&group).filter(|image| image.exists() && copy.exists());
+        if let Some(image) = present.filter(|_| is_spare && self.finale.began.is_none()) {
+            *image = copy;
+            self.trace.node(self.queue.now, node, || format!("has an old image of group {group}"));
+            self.stats.fault("old-image");
+        }
     }
 
     /// Repairs must not hide what replicas have done to themselves.

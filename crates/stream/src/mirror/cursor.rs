@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::source::{EpochEnd, Fetched};
 use super::{MirrorRequest, MirrorState, MirrorStatus, SourceMark};
 use crate::batch::{self, BatchError, BatchHeader};
-use crate::record::decode_batch;
+use crate::record::{Record, decode_batch};
 use crate::restored::{without_gaps, without_producer};
 
 /// A gap takes an empty batch for every 2^31 offsets, so this bounds their number.
@@ -33,6 +33,8 @@ pub enum MirrorError {
         "the copy was behind for longer than delete.retention.ms, so it may have missed tombstones (raise that setting at the source)"
     )]
     MissedTombstones,
+    #[error("the source's decided records end at offset {stable}, and the copy reaches to {end}")]
+    Behind { stable: i64, end: i64 },
     #[error("the source has offsets beyond {OFFSET_MAX}")]
     Offset,
     #[error("the source's next batch cannot be copied: {0}")]
@@ -65,6 +67,8 @@ pub struct Cursor {
     source_start: i64,
     /// The source had this last stable offset at this time.
     goal: Option<(i64, Wall)>,
+    /// The last records of the copy, until they have been compared with the source's.
+    unconfirmed: Vec<(i64, Record)>,
 }
 
 impl Cursor {
@@ -87,7 +91,23 @@ impl Cursor {
             Some(found) if Some(found.epoch) < mark.batch_epoch => return Err(MirrorError::Diverged),
             _ => {}
         }
-        Ok(Cursor { mirror, mark, source_start: 0, goal: None })
+        Ok(Cursor { mirror, mark, source_start: 0, goal: None, unconfirmed: Vec::new() })
+    }
+
+    /// The link has known this partition since it was empty, so whatever its source lacks at the first look was missed.
+    pub fn expect_all_records(&mut self) {
+        self.mark.first_start.get_or_insert(0);
+    }
+
+    /// Nothing is copied until the source has shown the same at the offsets of the copy's last records. Epochs do not tell a
+    /// source that came back from a snapshot, because it goes through the same ones again.
+    pub fn expect_records(&mut self, last: Vec<(i64, Record)>) {
+        self.unconfirmed = last;
+    }
+
+    #[must_use]
+    pub fn is_confirmed(&self) -> bool {
+        self.unconfirmed.is_empty()
     }
 
     #[must_use]
@@ -97,7 +117,7 @@ impl Cursor {
 
     #[must_use]
     pub fn fetch_offset(&self) -> i64 {
-        self.mirror.end.max(self.source_start)
+        self.unconfirmed.last().map_or(self.mirror.end.max(self.source_start), |(offset, _)| *offset)
     }
 
     /// Takes the answer to a fetch that was under way `during` that time. `tombstones_ms` is the `delete.retention.ms` of a
@@ -114,6 +134,10 @@ impl Cursor {
         let from = self.mirror.end;
         if fetched.is_out_of_range && fetched.end < from {
             return Err(MirrorError::Truncated { from: fetched.end, end: from });
+        }
+        self.confirm(fetched)?;
+        if !self.is_confirmed() {
+            return Ok(Copied::default());
         }
         self.source_start = fetched.start;
         let Committed { batches, mut end, is_compacted, epoch } = committed(fetched, from)?;
@@ -142,6 +166,7 @@ impl Cursor {
         requests.extend(
             without_gaps(&batches, from, end)?.chunks(APPEND_BATCHES_MAX).map(|it| MirrorRequest::Append(it.to_vec())),
         );
+        assert!(end >= from, "a mirror goes back from offset {from} to {end}");
         self.mirror.end = end;
         let start = fetched.start.min(end);
         if start > self.mirror.start {
@@ -149,6 +174,34 @@ impl Cursor {
             requests.push(MirrorRequest::StartAt(start));
         }
         Ok(Copied { missed: (wanted_from < start).then_some(wanted_from..start), requests })
+    }
+
+    fn confirm(&mut self, fetched: &Fetched) -> Result<(), MirrorError> {
+        let Some(&(last, _)) = self.unconfirmed.last() else { return Ok(()) };
+        if last < fetched.start {
+            // The source has deleted them, so there is nothing to compare.
+            self.unconfirmed.clear();
+            return Ok(());
+        }
+        if fetched.stable <= last {
+            return Err(MirrorError::Behind { stable: fetched.stable, end: self.mirror.end });
+        }
+        let header = match checked_header(&fetched.records) {
+            // Other partitions have filled the answer.
+            Err(MirrorError::Batch(BatchError::Truncated { .. })) => return Ok(()),
+            checked => checked?,
+        };
+        // Compaction may have removed records on either side, so only those that both have are compared.
+        let there = decode_batch(&fetched.records.slice(..header.bytes))?;
+        let differs = |(offset, record): &(i64, Record)| {
+            let here = self.unconfirmed.binary_search_by_key(offset, |(offset, _)| *offset);
+            here.is_ok_and(|place| header.is_control() || self.unconfirmed[place].1 != *record)
+        };
+        if there.iter().any(differs) {
+            return Err(MirrorError::Diverged);
+        }
+        self.unconfirmed.clear();
+        Ok(())
     }
 
     fn renew_mark(&mut self, tombstones_ms: Option<u64>) -> Option<MirrorRequest> {

@@ -51,6 +51,7 @@ pub struct SourceGroup {
     /// It is `None` if no broker has listed the group.
     pub coordinator: Option<i32>,
     pub has_members: bool,
+    pub is_share_group: bool,
 }
 
 /// This is the last leader epoch in a log that is not above the one asked for, and the offset at which it ends.
@@ -60,7 +61,7 @@ pub struct EpochEnd {
     pub offset: i64,
 }
 
-/// A group's committed offset.
+/// A group's committed offset, or the first one that a share group has not finished.
 #[derive(Clone, Debug)]
 pub struct Position {
     pub topic: String,

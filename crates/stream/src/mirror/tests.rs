@@ -77,6 +77,30 @@ fn only_what_is_deleted_after_the_first_look_is_missed() {
 }
 
 #[test]
+fn nothing_is_copied_until_the_source_has_shown_the_last_records_again() {
+    let expecting = |value: Option<&'static str>| {
+        let mut cursor = cursor(4);
+        cursor.expect_records(vec![(3, Record { value: value.map(Into::into), ..Record::default() })]);
+        assert_eq!(cursor.fetch_offset(), 3);
+        cursor
+    };
+    let grown = fetched(0, &[2, 4], 6);
+    assert_eq!(take(&mut expecting(Some("lost")), &grown, 0).unwrap_err(), MirrorError::Diverged);
+    let behind = take(&mut expecting(None), &fetched(0, &[], 3), 0).unwrap_err();
+    assert_eq!(behind, MirrorError::Behind { stable: 3, end: 4 });
+
+    let mut same = expecting(None);
+    take(&mut same, &Fetched { records: grown.records.slice(..20), ..grown.clone() }, 0).unwrap();
+    assert!(!same.is_confirmed(), "the batch was cut off");
+    take(&mut same, &grown, 0).unwrap();
+    assert_eq!((same.is_confirmed(), same.fetch_offset()), (true, 6));
+
+    let mut deleted = expecting(Some("gone"));
+    take(&mut deleted, &Fetched { is_out_of_range: true, ..fetched(4, &[], 6) }, 0).unwrap();
+    assert_eq!((deleted.is_confirmed(), deleted.fetch_offset()), (true, 4));
+}
+
+#[test]
 fn a_longer_log_without_the_copied_epoch_has_diverged() {
     let mirror = MirrorStatus {
         start: 0,

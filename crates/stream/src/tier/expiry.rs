@@ -25,14 +25,14 @@ impl Expiry {
     /// Passes the expired pieces of a list. Returns a page whose list may have more of them.
     pub fn pass(&mut self, pieces: &[Piece]) -> Option<Piece> {
         for piece in pieces {
-            let is_over = |bytes: u64| self.bytes_max.is_some_and(|max| self.left_bytes - bytes >= max);
+            let is_over = |bytes: u64| self.bytes_max.is_some_and(|max| self.left_bytes.saturating_sub(bytes) >= max);
             if piece.next > self.start
                 && !is_over(piece.bytes)
                 && self.oldest_date.is_none_or(|date| piece.date >= date)
             {
                 return (piece.is_page() && (is_over(0) || self.oldest_date.is_some())).then_some(*piece);
             }
-            self.left_bytes -= piece.bytes;
+            self.left_bytes = self.left_bytes.saturating_sub(piece.bytes);
             self.start = self.start.max(piece.next);
         }
         None

@@ -48,6 +48,22 @@ pub enum TierCommand {
     /// Turns tiering off, and deletes the records that are only in the store.
     #[n(3)]
     End,
+    /// Since cluster version 6.
+    #[n(4)]
+    Rewind(#[n(0)] Rewind),
+}
+
+/// Takes the records from an offset on off the list, because the store has lost some of them. They must be on the disks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Rewind {
+    /// Only the list of this revision is changed.
+    #[n(0)]
+    pub revision: u64,
+    #[n(1)]
+    pub offset: i64,
+    /// If the offset lies within a piece, this one has that piece's earlier records.
+    #[n(2)]
+    pub remainder: Option<Piece>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -57,6 +73,22 @@ pub enum TierRequest {
     /// The next status tells whether the piece was accepted.
     #[n(1)]
     Add(#[n(0)] Box<Piece>),
+    /// The objects below this offset have just been seen, so their local copies may go. Only the leader's own node asks this.
+    #[n(2)]
+    Offload(#[n(0)] i64),
+    /// Since cluster version 6.
+    #[n(3)]
+    Rewind(#[n(0)] Box<Rewind>),
+}
+
+/// The records of a tiered partition that are on its disks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
+pub struct LocalRecords {
+    #[n(0)]
+    pub start: i64,
+    /// The records below this offset are listed, and beyond their local retention.
+    #[n(1)]
+    pub expendable_below: i64,
 }
 
 /// A partition as its leader sees it.
@@ -78,6 +110,18 @@ pub struct TierStatus {
     /// The time, if other nodes confirm it.
     #[n(5)]
     pub now: Option<Wall>,
+    /// Release 0.4.0 does not tell this.
+    #[n(6)]
+    pub local: Option<LocalRecords>,
+}
+
+impl TierStatus {
+    /// Whether an unlisted object comes from a future that this partition has not had. Then its node runs on an old copy of a
+    /// data directory, and the object belongs to the original. The status must be newer than the object.
+    #[must_use]
+    pub fn is_outrun_by(&self, object: &ObjectName, recovery: u64) -> bool {
+        object.recovery == recovery && (object.revision > self.tier.revision || object.next > self.last_stable_offset)
+    }
 }
 
 impl Tier {
@@ -141,8 +185,14 @@ impl Tier {
                 self.since = self.since.max(Some(since));
                 return self.uploaded_of(offset);
             }
-            TierCommand::Begin(_) | TierCommand::Add(_) | TierCommand::Offload(..) => {}
+            TierCommand::Rewind(rewind) if self.can_rewind(&rewind, local_start) => {
+                self.revision = revision;
+                self.pieces.retain(|piece| piece.next <= rewind.offset);
+                self.pieces.extend(rewind.remainder.filter(|piece| piece.next > self.start));
+            }
+            TierCommand::Begin(_) | TierCommand::Add(_) | TierCommand::Offload(..) | TierCommand::Rewind(_) => {}
         }
+        self.assert_covers(local_start);
         local_start
     }
 
@@ -150,6 +200,24 @@ impl Tier {
     #[must_use]
     pub fn uploaded_of(&self, offset: i64) -> i64 {
         if planted(Plant::TierOffloadsEarly) { offset } else { offset.min(self.end()) }
+    }
+
+    /// A gap in the list, or between it and the disks, would lose records without a trace.
+    fn assert_covers(&self, local_start: i64) {
+        if planted(Plant::TierTakesStaleUpload) || planted(Plant::TierOffloadsEarly) || !self.is_on() {
+            return;
+        }
+        assert!(self.pieces.windows(2).all(|pair| pair[0].next == pair[1].base), "the list has a gap: {self:?}");
+        assert!(self.end() >= local_start, "offsets {} to {local_start} are nowhere", self.end());
+    }
+
+    fn can_rewind(&self, rewind: &Rewind, local_start: i64) -> bool {
+        let Some(cut) = self.pieces.iter().find(|piece| piece.next > rewind.offset) else { return false };
+        let keeps_earlier_records = match rewind.remainder {
+            Some(remainder) => (remainder.base, remainder.next) == (cut.base, rewind.offset),
+            None => rewind.offset <= cut.base.max(self.start),
+        };
+        rewind.revision == self.revision && rewind.offset >= local_start && keeps_earlier_records
     }
 
     fn accepts(&self, piece: &Piece) -> bool {

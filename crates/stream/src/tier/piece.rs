@@ -106,6 +106,13 @@ impl Piece {
         })
     }
 
+    /// The same piece, listed only for its records below `offset`. It is for a lost one, whose sizes are unknown, and so
+    /// counts as empty for retention.
+    #[must_use]
+    pub fn cut_at(&self, offset: i64) -> Piece {
+        Piece { next: offset, bytes: 0, ..*self }
+    }
+
     #[must_use]
     pub fn is_block(&self) -> bool {
         self.level == 0

@@ -36,6 +36,32 @@ fn only_an_object_that_continues_the_list_is_added() {
 }
 
 #[test]
+fn only_records_that_are_on_the_disks_are_taken_off_the_list() {
+    let cut = |offset| Some(object(2, 10, 20).cut_at(offset));
+    for (revision, offset, remainder, local_start, end) in [
+        (4, 10, None, 10, 10),
+        (4, 15, cut(15), 15, 15),
+        (3, 10, None, 10, 30),
+        (4, 10, None, 11, 30),
+        (4, 15, None, 15, 30),
+        (4, 15, cut(14), 15, 30),
+    ] {
+        let mut tier = with_objects(3);
+        let rewind = Rewind { revision, offset, remainder };
+        assert_eq!(tier.apply(TierCommand::Rewind(rewind), local_start), local_start);
+        assert_eq!(tier.end(), end, "{rewind:?}");
+    }
+}
+
+#[test]
+fn a_later_revision_or_offset_shows_an_old_copy() {
+    let status = TierStatus { tier: with_objects(2), last_stable_offset: 30, ..TierStatus::default() };
+    let objects = [object(3, 20, 30), object(4, 20, 30), object(3, 20, 31)];
+    assert_eq!(objects.map(|piece| status.is_outrun_by(&piece.object, 0)), [false, true, true]);
+    assert!(!status.is_outrun_by(&objects[1].object, 7), "a recovery leaves them alone");
+}
+
+#[test]
 fn the_list_of_many_objects_stays_small() {
     let tier = with_objects(64 * 64 * 64 - 1);
     assert_eq!(tier.bytes(), tier.end() as u64);

@@ -143,7 +143,7 @@ pub const RELEASE_0_2: Release = Release { commit: "106c85a", cluster_version: 3
 pub const RELEASE_0_3: Release = Release { commit: "214c41d", cluster_version: 4, bulk_path: "tcp" };
 pub const RELEASE_0_4: Release = Release { commit: "17623e2", cluster_version: 5, bulk_path: "tcp" };
 /// The cluster version of the binary under test.
-pub const NEWEST: u64 = 5;
+pub const NEWEST: u64 = 6;
 
 impl Release {
     /// Unpacks its binary into `folder`.

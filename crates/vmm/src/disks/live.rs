@@ -43,6 +43,8 @@ pub(super) struct Writer<'a> {
     _turn: OwnedMutexGuard<()>,
     /// The volume's number in the guest.
     index: u32,
+    /// The size that the guest sees.
+    bytes: u64,
     /// Names the mirror's job and its target.
     job: String,
 }
@@ -61,15 +63,20 @@ impl Vmm {
         }
     }
 
-    /// Shows such a guest that the volume has grown.
-    pub async fn announce_size(&self, work: &VolumeWork, bytes: u64) {
-        let Holder::Writer(mut writer) = Writer::find(self, &work.users, work.volume.id).await else { return };
-        match timeout(STEP_WITHIN, writer.resize_export(work.volume.id, bytes)).await {
-            Ok(Ok(())) => writer.grow_file_system(bytes).await,
-            outcome => {
-                tracing::warn!(vm = %writer.vm, ?outcome, "the guest sees the volume's new size at its next start")
-            }
+    /// Shows the one of `users` that writes to a replicated volume here that it has grown. Returns false if that fails.
+    pub async fn announce_size(&self, users: &[VmId], volume: u64, bytes: u64) -> bool {
+        let Holder::Writer(mut writer) = Writer::find(self, users, volume).await else { return true };
+        // QEMU would also shrink it.
+        if writer.bytes < bytes
+            && let outcome @ (Err(_) | Ok(Err(_))) = timeout(STEP_WITHIN, writer.resize_export(volume, bytes)).await
+        {
+            tracing::warn!(vm = %writer.vm, ?outcome, "the guest does not see the volume's new size yet");
+            return false;
         }
+        let grown = writer.call_guest(Request::Grow { volume: writer.index, bytes }).await;
+        grown
+            .inspect_err(|it| tracing::info!(vm = %writer.vm, reason = it.message, "cannot check a volume's size yet"))
+            .is_ok()
     }
 }
 
@@ -87,7 +94,16 @@ impl<'a> Writer<'a> {
                 return Holder::Readers;
             }
             if let Some(index) = drive["device"].as_str().and_then(|name| name.strip_prefix("vol")?.parse().ok()) {
-                return Holder::Writer(Writer { vmm, vm, monitor, _turn: turn, index, job: format!("copy-{id}") });
+                let bytes = drive["inserted"]["image"]["virtual-size"].as_u64().unwrap_or(0);
+                return Holder::Writer(Writer {
+                    vmm,
+                    vm,
+                    monitor,
+                    _turn: turn,
+                    index,
+                    bytes,
+                    job: format!("copy-{id}"),
+                });
             }
         }
         Holder::Unknown
@@ -102,7 +118,9 @@ impl<'a> Writer<'a> {
         let bytes = bytes.max(disk.metadata()?.len());
         self.monitor.execute("block_resize", json!({ "device": self.device(), "size": bytes })).await?;
         files::sync(disk).await?;
-        self.grow_file_system(bytes).await;
+        if let Err(refusal) = self.call_guest(Request::Grow { volume: self.index, bytes }).await {
+            tracing::warn!(vm = %self.vm, reason = refusal.message, "the volume's file system grows at the next start");
+        }
         Ok(())
     }
 
@@ -115,12 +133,6 @@ impl<'a> Writer<'a> {
             self.monitor.execute("human-monitor-command", read.clone()).await?;
         }
         Ok(())
-    }
-
-    async fn grow_file_system(&self, bytes: u64) {
-        if let Err(refusal) = self.call_guest(Request::Grow { volume: self.index, bytes }).await {
-            tracing::warn!(vm = %self.vm, reason = refusal.message, "the volume's file system grows at the next start");
-        }
     }
 
     pub(super) async fn copy(&mut self, disk: &Path, target: &Path, progress: &CopyProgress) -> io::Result<()> {

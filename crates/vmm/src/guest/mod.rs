@@ -33,6 +33,7 @@ pub struct Guest {
     ready: AtomicBool,
     /// Its agent was started by a release without calls.
     outdated: AtomicBool,
+    knows_volume_use: AtomicBool,
     /// It is a whole system that has booted without an agent so far.
     agentless: AtomicBool,
     /// Its program's output has been read up to here.
@@ -50,6 +51,7 @@ impl Guest {
             calls,
             ready: false.into(),
             outdated: false.into(),
+            knows_volume_use: false.into(),
             agentless: false.into(),
             log_offset: 0.into(),
             inherited_log_offset: 0.into(),
@@ -70,6 +72,16 @@ impl Guest {
 
     pub async fn command(&self, id: String, action: Action) -> Result<Answer, Refusal> {
         self.call(Request::Command { id, action }).await
+    }
+
+    /// See [`Answer::VolumeUse`]. It is empty if the agent does not tell.
+    pub async fn volume_use(&self) -> Vec<(String, u8)> {
+        if self.knows_volume_use.load(Ordering::SeqCst)
+            && let Ok(Answer::VolumeUse(used)) = self.call(Request::VolumeUse).await
+        {
+            return used;
+        }
+        Vec::new()
     }
 
     pub(crate) async fn call(&self, request: Request) -> Result<Answer, Refusal> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use base::ErrorCode;
 use guest_protocol::limits::LOG_CHUNK_BYTES_MAX;
-use guest_protocol::{Answer, Exit, PROTOCOL_WITH_CALLS, Request, Root, Setup, Status};
+use guest_protocol::{Answer, Exit, PROTOCOL_WITH_CALLS, PROTOCOL_WITH_VOLUME_USE, Request, Root, Setup, Status};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -88,6 +88,7 @@ impl Session {
 
     pub(crate) fn on_hello(&self, hello: &AgentHello) {
         self.guest.agentless.store(false, Ordering::SeqCst);
+        self.guest.knows_volume_use.store(hello.protocol >= PROTOCOL_WITH_VOLUME_USE, Ordering::SeqCst);
         if hello.protocol < PROTOCOL_WITH_CALLS {
             return self.guest.outdated.store(true, Ordering::SeqCst);
         }

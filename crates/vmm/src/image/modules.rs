@@ -22,10 +22,11 @@ const WANTED: [&str; 10] = [
     "crc32c_generic",
     "ext4",
 ];
-/// Of a kernel's tree, the modules that guests can load on demand: what containers, firewalls and VPNs need.
+/// Of a kernel's tree, the modules that guests can load on demand: what containers, firewalls and VPNs need,
+/// and what replays the journal of a read-only volume.
 const ON_DEMAND: &str = "net/ lib/ crypto/ fs/overlayfs/ fs/fuse/ fs/squashfs/ fs/binfmt_misc. drivers/block/loop. \
                          drivers/net/veth. drivers/net/tun. drivers/net/dummy. drivers/net/macvlan. drivers/net/ipvlan/ \
-                         drivers/net/vxlan/ drivers/net/wireguard/";
+                         drivers/md/dm-snapshot. drivers/net/vxlan/ drivers/net/wireguard/";
 const BLOCK_BYTES: usize = 4096;
 /// How deep directories may be nested.
 const DEPTH_MAX: usize = 12;

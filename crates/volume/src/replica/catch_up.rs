@@ -10,7 +10,7 @@ use base::{Millis, Mono, NodeId};
 
 use super::{Output, Purpose, Replica, damaged_blocks, data_bytes};
 use crate::extents::ExtentTable;
-use crate::image::{Change, Op};
+use crate::image::Change;
 use crate::limits::{BACKLOG_BYTES_MAX, CATCH_UP_BYTES_PER_MS, PULL_RETRY, PULLS_MAX};
 use crate::{Message, Part, Pull, PullReason, State};
 
@@ -126,7 +126,8 @@ impl<C> Replica<C> {
         if pass.asked.is_empty() || pass.is_complete() {
             pass.asked.clear();
             pass.is_syncing = true;
-            return self.queue.add(Op::Sync, Purpose::CatchUp { pass: self.catch_up.passes });
+            let reached = if pass.is_complete() { pass.through } else { self.applied };
+            return self.sync_through(reached, Purpose::CatchUp { pass: self.catch_up.passes });
         }
         while let Some((&extent, at)) = pass.asked.iter_mut().find(|(_, at)| **at <= now) {
             *at = now.plus(PULL_RETRY);

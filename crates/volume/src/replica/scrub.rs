@@ -1,7 +1,7 @@
 //! Reads every written extent from time to time, and compares it with the other replicas.
 //!
-//! The comparison finds a write that a disk has dropped together with its stamp. A replica replaces its extent if all others,
-//! and at least two, agree against it.
+//! The comparison finds a write that a disk has dropped together with its stamp. If all other replicas, and at least two,
+//! agree against one, it is replaced: its disk may have dropped further writes, which it would serve until their turn.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use base::{Millis, Mono, NodeId, Now};
 use super::{Output, Purpose, Replica, digest};
 use crate::image::Op;
 use crate::limits::SCRUB_PERIOD;
-use crate::{Message, Part, Pull, PullReason, Run, blocks_of};
+use crate::{Message, Part, Pull, PullReason, Run};
 
 #[derive(Default)]
 pub(super) struct Scrubber {
@@ -76,8 +76,8 @@ impl<C> Replica<C> {
         self.outputs.push_back(Output::Warn(format!(
             "MiB {extent} differs from that on node {from}: a disk has dropped a write"
         )));
-        for block in blocks_of(extent).filter(|_| is_outvoted) {
-            self.suspect(block);
+        if is_outvoted && self.queue.failure.is_none() {
+            self.fail(format!("all other replicas agree that its MiB {extent} is wrong"));
         }
     }
 }

@@ -68,6 +68,9 @@ impl Backups {
         if summary.incomplete {
             sentence += ", but incomplete";
         }
+        if let Some(failure) = progress.deferred() {
+            return Err(Failure::new(failure.code, format!("{sentence}: {}", progress.flaws().join("; "))));
+        }
         let done = progress.done(sentence);
         Ok(BackupStep { backup: Some(view(summary, repository.is_encrypted())), ..done })
     }
@@ -136,12 +139,8 @@ impl Backups {
         }
         let (state, state_bytes) = self.save_state(writer, &metadata, progress).await?;
         contents.state = state;
-        for volume in metadata.volumes.values().filter(|it| !options.without_volumes && !it.is_cache()) {
-            let saved = self.save_volume(writer, volume, progress).await;
-            let saved = saved.map_err(|failure| failure.during(&format!("save volume {}", volume.name)))?;
-            if let Some(file) = saved {
-                contents.volumes.insert(volume.name.clone(), file);
-            }
+        if !options.without_volumes {
+            contents.volumes = self.save_volumes(writer, &metadata, progress).await;
         }
         contents.images = self.save_images(writer, &metadata, previous, progress).await?;
         let lasting = || metadata.vms.values().filter(|vm| vm.spec.owner().is_none());

@@ -28,7 +28,7 @@ use ports::{HostCall, RunBackup};
 
 use crate::ports::Ports;
 use crate::retry::Retry;
-use crate::{Context, Failure, Images, Result, Services};
+use crate::{Context, Failure, Images, Result, Services, Tiers};
 
 /// How long work waits for a leader, or for a node that does not answer.
 const PATIENCE: Millis = Millis(60_000);
@@ -41,18 +41,20 @@ pub(crate) struct Backups {
     services: Services,
     ports: Ports,
     images: Arc<Images>,
+    tiers: Arc<Tiers>,
     /// This process's jobs hold it for reading from before they begin until they have ended. If the cluster knows a job of
     /// this node while nothing holds the lock, that job is dead.
     working: tokio::sync::RwLock<()>,
 }
 
 impl Backups {
-    pub fn serve(context: &Context, services: &Services, ports: &Ports, images: &Arc<Images>) -> Arc<Backups> {
+    pub fn serve(services: &Services, ports: &Ports, images: &Arc<Images>, tiers: &Arc<Tiers>) -> Arc<Backups> {
         let backups = Arc::new(Backups {
-            context: context.clone(),
+            context: services.context.clone(),
             services: services.clone(),
             ports: ports.clone(),
             images: images.clone(),
+            tiers: tiers.clone(),
             working: tokio::sync::RwLock::default(),
         });
         services.serve_with(&backups, RunBackup::SERVICE, |backups, _, stream| backups.answer(stream));

@@ -53,7 +53,9 @@ impl Backups {
         progress: &Progress,
     ) -> Result<()> {
         let mut next = 0;
+        let mut follows_uploads = true;
         for segment in &saved.segments {
+            follows_uploads = follows_uploads && self.tiers.await_uploads(group).await;
             let batches = stream::batch::split(repository.chunk(segment.chunk).await?.into())?;
             self.append(group, without_gaps(&batches, next, segment.next)?).await?;
             next = segment.next;

@@ -15,6 +15,8 @@ const NOTES_MAX: usize = 100;
 pub(super) struct Progress {
     step: Mutex<BackupStep>,
     flaws: Mutex<Vec<String>>,
+    /// The first of the failures that the work has gone on from.
+    failure: Mutex<Option<Failure>>,
     pub cancel: CancellationToken,
 }
 
@@ -48,6 +50,15 @@ impl Progress {
         self.flaws.lock().push(flaw);
     }
 
+    /// The work goes on with the rest, and fails at its end.
+    pub fn defer(&self, failure: Failure) {
+        self.failure.lock().get_or_insert(failure);
+    }
+
+    pub fn deferred(&self) -> Option<Failure> {
+        self.failure.lock().clone()
+    }
+
     pub fn flaws(&self) -> Vec<String> {
         self.flaws.lock().clone()
     }
@@ -55,6 +66,7 @@ impl Progress {
     pub fn start_over(&self) {
         *self.step.lock() = BackupStep::default();
         self.flaws.lock().clear();
+        self.failure.lock().take();
     }
 
     /// An item for the caller while the work runs. Only the last item has the notes.

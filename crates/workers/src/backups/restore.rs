@@ -100,6 +100,9 @@ impl Restore<'_> {
     async fn copy_data(&self) -> Result<()> {
         // Everything that can be refused comes before the data.
         self.progress.begin("preparing");
+        if self.options.what == Restored::Cluster {
+            self.backups.adopt_store(self.saved).await?;
+        }
         let volume_ids = self.stage_objects().await?;
         let staged = self.backups.context.metadata().restoring().map(|it| it.topics.clone()).unwrap_or_default();
         let pairs = self.plan.topics.iter().zip(&staged);

@@ -56,7 +56,14 @@ impl Backups {
         while let Some((offset, isolation)) = export.next_read() {
             let read = match self.read(group, offset, REQUEST_BYTES, isolation).await {
                 Err(failure) if failure.code == ErrorCode::Corrupt => {
-                    export.skip_to(self.end_of_damage(group, offset).await?.ok_or(failure)?);
+                    let end = match self.retry(|| self.end_of_lost_object(group, offset)).await? {
+                        Some(end) => {
+                            progress.defer(failure);
+                            end
+                        }
+                        None => self.end_of_damage(group, offset).await?.ok_or(failure)?,
+                    };
+                    export.skip_to(end);
                     continue;
                 }
                 read => read?,
@@ -135,6 +142,11 @@ impl Backups {
         };
         let found = read.batches.first().map(|batch| BatchHeader::read(batch)).transpose()?;
         Ok(found.is_some_and(|header| header.base_offset == offset && header.crc == crc))
+    }
+
+    async fn end_of_lost_object(&self, group: GroupId, offset: i64) -> Result<Option<i64>> {
+        let is_tiered = self.context.metadata().topics_in_store().any(|topic| topic.partitions.contains(&group));
+        if is_tiered { self.tiers.end_of_loss(group, offset).await } else { Ok(None) }
     }
 
     /// The offset after the damaged records that a read at `offset` has met, as the leader knows it.

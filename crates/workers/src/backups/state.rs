@@ -2,9 +2,10 @@
 
 use auth::Sealed;
 use backup::{ChunkId, Repository, Writer};
-use base::ErrorCode;
 use base::limits::{KV_VALUE_BYTES_MAX, REQUEST_DEADLINE_DEFAULT};
-use metadata::{BackupChange, Metadata, RestorePart};
+use base::{ClusterVersion, ErrorCode};
+use metadata::tiers::TierChange;
+use metadata::{BackupChange, Command, Metadata, RestorePart, SecretChange, secret_purpose};
 use ports::sealed_purpose;
 
 use super::Backups;
@@ -60,6 +61,19 @@ impl Backups {
             progress.advance(part.len());
         }
         Ok((chunks, bytes.len() as u64))
+    }
+
+    /// Gives a cluster without a store that of the backup, so that tiered topics are uploaded while they are restored.
+    pub(super) async fn adopt_store(&self, saved: &Metadata) -> Result<()> {
+        let here = self.context.metadata();
+        let is_wanted = here.tiers.store.is_none() && here.cluster_version >= ClusterVersion::V6;
+        let Some(store) = saved.tiers.store.clone().filter(|_| is_wanted) else { return Ok(()) };
+        for (name, secret) in store.secrets().filter_map(|name| Some((name, saved.secrets.get(name)?))) {
+            let deadline = self.context.deadline(REQUEST_DEADLINE_DEFAULT);
+            let sealed = self.ports.secrets.seal(&secret_purpose(name), &secret.value.bytes, deadline).await?;
+            self.commit(Command::ChangeSecrets { change: SecretChange::Put(name.to_owned(), sealed) }).await?;
+        }
+        self.commit(Command::ChangeTiers { change: TierChange::Configure(Box::new(store)) }).await.map(drop)
     }
 
     /// Stages a saved state. Its secrets are sealed with this cluster's key first, because commands are written to disk.

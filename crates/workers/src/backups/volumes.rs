@@ -1,10 +1,12 @@
 //! A volume is saved from a snapshot, which exists only for that long.
 
+use std::collections::BTreeMap;
+
 use backup::Writer;
 use base::simulation::{Plant, planted};
-use base::{ErrorCode, Millis};
+use base::{ErrorCode, Millis, NodeId};
 use compute::{VolumeChange, VolumeRecord};
-use metadata::{Command, CommandResult};
+use metadata::{Command, CommandResult, Metadata};
 
 use super::contents::SavedFile;
 use super::files::save_file;
@@ -20,8 +22,37 @@ const CHANGE_RETRY: Retry = Retry::every(Millis(1_000)).for_at_most(PATIENCE);
 const LOOK_EVERY: Millis = Millis(100);
 
 impl Backups {
+    /// Saves all volumes that can be saved.
+    pub(super) async fn save_volumes(
+        &self,
+        writer: &Writer,
+        metadata: &Metadata,
+        progress: &Progress,
+    ) -> BTreeMap<String, SavedFile> {
+        let mut saved = BTreeMap::new();
+        // The backup waits only once for each node.
+        let mut silent = BTreeMap::<NodeId, Failure>::new();
+        for volume in metadata.volumes.values().filter(|volume| !volume.is_cache()) {
+            let outcome = match volume.local_node().and_then(|node| silent.get(&node)) {
+                Some(failure) => Err(failure.clone()),
+                None => self.save_volume(writer, volume, progress).await,
+            };
+            match outcome {
+                Ok(file) => saved.extend(file.map(|file| (volume.name.clone(), file))),
+                Err(failure) => {
+                    let silent_node = volume.local_node().filter(|node| !self.context.is_up(*node));
+                    silent.extend(silent_node.map(|node| (node, failure.clone())));
+                    let failure = failure.during(&format!("save volume {}", volume.name));
+                    progress.flaw(failure.message.clone());
+                    progress.defer(failure);
+                }
+            }
+        }
+        saved
+    }
+
     /// `None` for a volume that has no file, or no longer exists.
-    pub(super) async fn save_volume(
+    async fn save_volume(
         &self,
         writer: &Writer,
         volume: &VolumeRecord,
@@ -98,7 +129,7 @@ impl Backups {
                 node_seen = self.context.now().mono;
             } else if self.context.elapsed(node_seen) > PATIENCE {
                 let node = self.name_of(current.node);
-                let message = format!("{node} does not answer; `--without-volumes` saves everything else");
+                let message = format!("{node} does not answer");
                 return Err(Failure::new(ErrorCode::Unreachable, message));
             }
             self.context.sleep(LOOK_EVERY).await;

@@ -22,6 +22,7 @@ use tokio::sync::Mutex;
 
 use self::schedule::Schedule;
 use self::survey::{GetCounters, NodeCounters};
+use crate::conditions::Conditions;
 use crate::ports::{Gauges, Ports};
 use crate::runners::while_leading;
 use crate::{Result, Services};
@@ -35,15 +36,22 @@ const GROUPS_PER_INTERVAL: u64 = 4_000;
 struct Balancer {
     services: Services,
     gauges: Arc<dyn Gauges>,
+    conditions: Arc<Conditions>,
     interval: Millis,
     schedule: Mutex<Schedule>,
 }
 
-pub(crate) fn run(services: &Services, ports: &Ports, interval: Option<Millis>) -> BoxFuture<'static, ()> {
+pub(crate) fn run(
+    services: &Services,
+    ports: &Ports,
+    conditions: &Arc<Conditions>,
+    interval: Option<Millis>,
+) -> BoxFuture<'static, ()> {
     let Some(interval) = interval else { return pending().boxed() };
     let balancer = Arc::new(Balancer {
         services: services.clone(),
         gauges: ports.gauges.clone(),
+        conditions: conditions.clone(),
         interval,
         schedule: Mutex::new(Schedule::new(interval)),
     });
@@ -54,6 +62,8 @@ pub(crate) fn run(services: &Services, ports: &Ports, interval: Option<Millis>) 
 
 impl Balancer {
     async fn counters(&self) -> Result<NodeCounters> {
+        // A plan goes by the conditions of the nodes that have answered.
+        self.conditions.refresh(false).await?;
         let ports::Reading { disk_used_bytes, disk_free_bytes, .. } = self.gauges.read().await?;
         Ok(NodeCounters { disk_used_bytes, disk_free_bytes, replicas: self.gauges.read_replicas().await? })
     }

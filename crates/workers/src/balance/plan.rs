@@ -189,6 +189,7 @@ impl<'a> Planner<'a> {
         let Some((&from, others)) = group.nodes.split_first().filter(|_| is_free) else { return Vec::new() };
         others
             .iter()
+            .filter(|to| self.state.can_lead(**to, group.record))
             .map(|&to| Step { gain: self.scale.gain(group.weight(Stage::Leaders), from, to), from, to })
             .collect()
     }
@@ -203,6 +204,7 @@ impl<'a> Planner<'a> {
         let partners = group.nodes.iter().filter_map(|node| self.partners.get(node)).flatten();
         let has_room = |node: &&NodeId| {
             self.disks.get(node).is_some_and(|disk| (disk.used + bytes) * 100 <= disk.total * TARGET_PERCENT)
+                && self.state.can_take(**node, group.record)
         };
         let targets = BTreeSet::from_iter(
             self.emptiest.iter().chain(partners).filter(|node| !group.nodes.contains(node)).filter(has_room),

@@ -53,7 +53,7 @@ pub(super) async fn run(link: Link) {
         source_ends: Ages::default(),
         held_at: Ages::default(),
         failing_since: None,
-        readers: BTreeSet::new(),
+        readers: BTreeMap::new(),
     };
     race(copy_definitions, controller.run()).await;
 }
@@ -87,7 +87,7 @@ struct Controller<'a> {
     held_at: Ages,
     failing_since: Option<Mono>,
     /// These groups have had positions in the link's topics.
-    readers: BTreeSet<String>,
+    readers: BTreeMap<String, SourceGroup>,
 }
 
 impl Drop for Controller<'_> {
@@ -241,8 +241,9 @@ impl Controller<'_> {
             }
         }
         // Brokers report no error for groups whose coordinator is being elected. They just do not list them.
-        let unlisted = &self.readers - &groups.iter().map(|group| group.name.clone()).collect();
-        groups.extend(unlisted.into_iter().map(|name| SourceGroup { name, coordinator: None, has_members: true }));
+        let listed = BTreeSet::from_iter(groups.iter().map(|group| group.name.clone()));
+        let unlisted = self.readers.values().filter(|group| !listed.contains(&group.name)).cloned();
+        groups.extend(unlisted.map(|group| SourceGroup { coordinator: None, has_members: true, ..group }));
         groups.sort_by(|a, b| a.name.cmp(&b.name));
         // A group with members prevents the promotion anyway, unless it reads only other topics.
         let copies = Vec::from_iter(
@@ -253,7 +254,13 @@ impl Controller<'_> {
             match outcome {
                 Ok(Positions::Unrelated) => _ = self.readers.remove(&group.name),
                 Ok(positions) => {
-                    self.readers.insert(group.name.clone());
+                    self.readers.insert(group.name.clone(), group.clone());
+                    if positions == Positions::Refused && !planted(Plant::LinkIgnoresRefusedPositions) {
+                        found.lag.unfinished.push(format!(
+                            "the positions of group {:?} cannot be copied while it has members here; stop them for a moment",
+                            group.name
+                        ));
+                    }
                     // After a change, the ends have to be read again: the group may have written results just before it.
                     if group.has_members || positions == Positions::Changed {
                         found

@@ -65,6 +65,9 @@ impl Link {
                 obstacles.extend(copied.await.err().map(|failure| format!("topic {name}: {failure}")));
             }
         }
+        if link.has_listed.is_none() && state.cluster_version >= base::ClusterVersion::V6 {
+            self.step(LinkStep::Listed).await?;
+        }
         Ok(obstacles)
     }
 

@@ -2,15 +2,18 @@
 
 use std::ops::Range;
 
-use base::{GroupId, Millis, Mono, Wall};
-use engine::{Reply, Request, Target};
+use base::simulation::{Plant, planted};
+use base::{ErrorCode, GroupId, Millis, Mono, Wall};
+use engine::{ReadPartition, Reply, Request, Target};
 use futures::StreamExt;
 use futures::future::join;
 use metadata::links::LinkStep;
 use parking_lot::Mutex;
 use stream::mirror::source::{Fetched, SourcePartition, SourceResult};
 use stream::mirror::{Copied, Cursor, MirrorError, MirrorRequest, MirrorStatus};
+use stream::record::decode_batch;
 use stream::topic::Compaction;
+use stream::{BatchHeader, Record};
 
 use super::survey::Progress;
 use super::{ANSWER_WITHIN, Link, PARTITIONS_AT_ONCE, obstacle};
@@ -21,6 +24,8 @@ const RETRY_PAUSE: Millis = Millis(300);
 const RETRY: Retry = Retry::every(RETRY_PAUSE).doubling_to(Millis(5_000));
 /// Each may need a connection to the source.
 const OPENED_AT_ONCE: usize = 8;
+/// The search for a mirror's last records passes this many batches that only close gaps.
+const EMPTY_BATCHES_MAX: usize = 16;
 
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Assignment {
@@ -138,7 +143,50 @@ impl Mirror<'_> {
             Some(mark) if mark.epoch < source.epoch => Some(self.link.source.epoch_end(source, mark.epoch).await?),
             _ => None,
         };
-        self.stop_if_final(Cursor::new(status, source.epoch, epoch_end, self.link.context.now().wall)).await
+        let cursor = Cursor::new(status, source.epoch, epoch_end, self.link.context.now().wall);
+        let mut cursor = self.stop_if_final(cursor).await?;
+        let state = self.link.context.metadata();
+        let linked = self.link.current(&state).topics.get(&source.topic);
+        if linked.is_some_and(|topic| topic.is_followed_from_birth(source.number.unsigned_abs()))
+            && !planted(Plant::LinkMissesNewPartition)
+        {
+            cursor.expect_all_records();
+        }
+        if !planted(Plant::LinkTrustsEqualEpoch) {
+            cursor.expect_records(self.last_records(&status).await?);
+        }
+        Ok(cursor)
+    }
+
+    /// The records of the mirror's last batch that has some. There are none if they have left the disks.
+    async fn last_records(&self, status: &MirrorStatus) -> Result<Vec<(i64, Record)>> {
+        let (group, mut below) = (self.assignment.group, status.end);
+        for _ in 0..EMPTY_BATCHES_MAX {
+            if below <= status.start {
+                break;
+            }
+            let read = ReadPartition {
+                group,
+                offset: below - 1,
+                bytes_max: 1,
+                since: None,
+                wait_ms: None,
+                read_committed: None,
+            };
+            let reply = match self.link.context.request(ANSWER_WITHIN, Target::Here, Request::ReadPartition(read)).await
+            {
+                Err(failure) if failure.code == ErrorCode::Corrupt => break,
+                reply => reply?,
+            };
+            let Reply::PartitionBatches(read) = reply else { return Err(Failure::unexpected_reply()) };
+            let Some(batch) = read.batches.first().filter(|_| read.log_start_offset < below) else { break };
+            match decode_batch(batch) {
+                Ok(records) if records.is_empty() => below = BatchHeader::read(batch)?.base_offset.min(below - 1),
+                // A batch that is too large to decompress is copied all the same.
+                records => return Ok(records.unwrap_or_default()),
+            }
+        }
+        Ok(Vec::new())
     }
 
     async fn take(&mut self, answer: SourceResult<Fetched>, during: Range<Wall>) -> Result<()> {
@@ -152,10 +200,12 @@ impl Mirror<'_> {
             .partition_config(self.assignment.group)
             .and_then(|config| Compaction::of(&config));
         let copied = cursor.take(&fetched, during, compaction.map(|rules| rules.delete_retention_ms));
+        let is_confirmed = cursor.is_confirmed();
         let is_held = (fetched.stable..fetched.end).contains(&cursor.fetch_offset());
         let progress =
             Progress { end: cursor.end(), source_epoch: self.assignment.source.epoch, is_held, ..Progress::default() };
         match self.stop_if_final(copied).await? {
+            _ if !is_confirmed => {}
             copied if copied.requests.is_empty() => self.report(progress),
             copied => self.unwritten = Some((copied, progress)),
         }

@@ -5,6 +5,7 @@ mod definitions;
 mod fetcher;
 mod mirrors;
 mod positions;
+mod share_groups;
 pub mod source;
 mod survey;
 

@@ -24,6 +24,8 @@ pub(super) enum Positions {
     Unrelated,
     Unchanged,
     Changed,
+    /// The group has members here, and lacks positions that it would continue from.
+    Refused,
 }
 
 /// A copy follows the source also backwards. A position that was committed here only moves forward.
@@ -51,14 +53,18 @@ impl Link {
             }
             true
         });
-        if positions.is_empty() {
+        if positions.is_empty() || group.is_share_group && planted(Plant::LinkDropsShareGroups) {
             return Ok(Positions::Unrelated);
+        }
+        if group.is_share_group {
+            return self.copy_share_group(state, group, positions).await;
         }
         let request = GroupsRequest::Offsets { group: group.name.clone(), topics: None };
         let GroupsReply::Offsets(here) = self.ask_coordinator(&group.name, request).await? else {
             return Err(Failure::unexpected_reply());
         };
         let mut commits = BTreeMap::new();
+        let mut lacks_own = false;
         for position in positions {
             let Some(topic_id) = state.topics.get(&position.topic).map(|topic| topic.topic_id) else { continue };
             let known = here
@@ -66,6 +72,7 @@ impl Link {
                 .filter(|it| it.topic_id == topic_id)
                 .and_then(|it| it.partitions.get(&position.partition));
             if known.is_none_or(|here| replaces(&position, here)) {
+                lacks_own |= known.is_none_or(|here| here.expires == COPIED);
                 let Position { topic, partition, offset, metadata } = position;
                 let commit = commits.entry(topic.clone()).or_insert(TopicCommit {
                     topic,
@@ -85,14 +92,15 @@ impl Link {
         let member = Member { group: group.name.clone(), generation: -1, ..Member::default() };
         let commit = Commit { member, topics: commits.into_values().collect() };
         match self.ask_coordinator(&group.name, GroupsRequest::Commit(commit)).await? {
-            // A group with members here keeps its own positions.
+            GroupsReply::Refused(GroupError::UnknownMemberId) if lacks_own => Ok(Positions::Refused),
+            // A group with members here keeps the positions that they have committed.
             GroupsReply::Refused(GroupError::UnknownMemberId) => Ok(Positions::Unchanged),
             GroupsReply::Refused(error) => Err(obstacle(error.to_string())),
             _ => Ok(Positions::Changed),
         }
     }
 
-    async fn ask_coordinator(&self, name: &str, request: GroupsRequest) -> Result<GroupsReply> {
+    pub(super) async fn ask_coordinator(&self, name: &str, request: GroupsRequest) -> Result<GroupsReply> {
         let kind = CoordinatorKind::ConsumerGroups;
         if !self.context.metadata().coordinators.contains_key(&kind) {
             self.context

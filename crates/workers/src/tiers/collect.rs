@@ -2,8 +2,11 @@
 //!
 //! A partition can have millions of objects, so neither its list nor its folder is ever in memory as a whole.
 
+use std::ops::Range;
+
 use base::GroupId;
 use base::simulation::{Plant, planted};
+use engine::Target;
 use futures::{StreamExt, TryStreamExt};
 use stream::tier::{ObjectName, Piece, Tier, TierStatus};
 
@@ -15,23 +18,30 @@ use crate::Result;
 /// So many names are gathered before their objects are deleted.
 const DELETIONS_MAX: usize = 1_000;
 
-/// Goes through the retained objects and pages of a list that begin below an offset, from the last to the first.
-struct Walk<'a> {
+/// Goes through the retained objects and pages of a list that have some of a range of offsets, from the last to the first.
+pub(super) struct Walk<'a> {
     tiers: &'a Tiers,
     group: GroupId,
     start: i64,
     below: i64,
     open: Vec<Piece>,
-    lost_pages: Vec<Piece>,
+    pub lost_pages: Vec<Piece>,
 }
 
 impl<'a> Walk<'a> {
-    fn new(tiers: &'a Tiers, group: GroupId, tier: &Tier, below: i64) -> Walk<'a> {
-        Walk { tiers, group, start: tier.start, below, open: tier.pieces.clone(), lost_pages: Vec::new() }
+    pub fn new(tiers: &'a Tiers, group: GroupId, tier: &Tier, offsets: Range<i64>) -> Walk<'a> {
+        Walk {
+            tiers,
+            group,
+            start: tier.start.max(offsets.start),
+            below: offsets.end,
+            open: tier.pieces.clone(),
+            lost_pages: Vec::new(),
+        }
     }
 
     /// A page has been read when it is returned, so the caller may delete it.
-    async fn next_piece(&mut self) -> Result<Option<Piece>> {
+    pub async fn next_piece(&mut self) -> Result<Option<Piece>> {
         while let Some(piece) = self.open.pop() {
             if piece.next <= self.start || piece.base >= self.below {
                 continue;
@@ -51,7 +61,7 @@ impl<'a> Walk<'a> {
 impl Tiers {
     /// Deletes the objects of an earlier list whose records are all below `start`, without listing the folder.
     pub(super) async fn delete_expired(&self, group: GroupId, earlier: &Tier, start: i64) -> Result<()> {
-        let mut walk = Walk::new(self, group, earlier, start);
+        let mut walk = Walk::new(self, group, earlier, 0..start);
         let mut expired = Vec::new();
         while let Some(piece) = walk.next_piece().await? {
             if piece.next <= start {
@@ -65,18 +75,23 @@ impl Tiers {
     /// Compares the partition's folder with its list.
     pub(super) async fn audit(&self, group: GroupId, status: &TierStatus) -> Result<()> {
         let (files, folder) = (self.files().await?, self.folder(group));
-        let mut walk = Walk::new(self, group, &status.tier, i64::MAX);
+        let mut walk = Walk::new(self, group, &status.tier, 0..i64::MAX);
         let mut inventory = Inventory::default();
         while let Some(piece) = walk.next_piece().await? {
             inventory.expect(&piece);
         }
         let mut orphans = Vec::new();
+        let mut newer = None;
         let mut entries = files.backend().scan(&folder);
         while let Some(entry) = entries.try_next().await.map_err(failure)? {
             let Some(object) = ObjectName::parse(&entry.name).filter(|it| self.path(group, it) == entry.path) else {
                 continue;
             };
             if inventory.check_off(&object, entry.bytes) {
+                continue;
+            }
+            if status.is_outrun_by(&object, self.recovery()) && !planted(Plant::TierTakesNewerForOrphans) {
+                newer = newer.max(Some(object));
                 continue;
             }
             let may_be_listed = object.next > status.tier.start
@@ -86,6 +101,13 @@ impl Tiers {
                 self.delete_soon(&mut orphans, entry.path).await?;
             }
         }
+        self.judge_newer(group, newer).await?;
+        // A reader with an older list may have missed an object whose records were uploaded again since.
+        if let Some(condition) = self.led.lock().get_mut(&group).filter(|_| walk.lost_pages.is_empty()) {
+            condition
+                .lost
+                .take_if(|lost| lost.object.revision < status.tier.revision && !inventory.expects(&lost.object));
+        }
         if let Some(piece) = self.first_missing(group, &status.tier, &inventory).await? {
             files.check().await.map_err(failure)?;
             self.note_loss(group, piece);
@@ -94,11 +116,21 @@ impl Tiers {
         self.delete(orphans).await
     }
 
+    /// Fails if an object that was newer than the audit's status is newer than the present one too.
+    async fn judge_newer(&self, group: GroupId, mut newer: Option<ObjectName>) -> Result<()> {
+        if newer.is_some() {
+            let status = self.status(Target::Here, group).await?;
+            newer.take_if(|object| !status.is_outrun_by(object, self.recovery()));
+        }
+        self.led.lock().entry(group).or_default().newer_object = newer.map(|object| self.path(group, &object));
+        self.check_not_a_copy()
+    }
+
     async fn first_missing(&self, group: GroupId, tier: &Tier, inventory: &Inventory) -> Result<Option<Piece>> {
         if inventory.is_complete() {
             return Ok(None);
         }
-        let mut walk = Walk::new(self, group, tier, i64::MAX);
+        let mut walk = Walk::new(self, group, tier, 0..i64::MAX);
         let mut first = None;
         while let Some(piece) = walk.next_piece().await? {
             if inventory.lacks(&piece.object) {
@@ -115,6 +147,7 @@ impl Tiers {
     }
 
     pub(super) async fn delete(&self, paths: Vec<String>) -> Result<()> {
+        self.check_not_a_copy()?;
         let files = &self.files().await?;
         let delete = |path: String| async move {
             files.backend().delete(&path).await.map_err(failure)?;

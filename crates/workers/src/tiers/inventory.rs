@@ -33,13 +33,22 @@ impl Inventory {
 
     /// Returns whether the object is expected. It counts as found only if it has the right size.
     pub fn check_off(&mut self, object: &ObjectName, bytes: u64) -> bool {
+        self.sort();
+        let Some(index) = self.index_of(object) else { return false };
+        self.objects[index].is_found = u64::from(self.objects[index].bytes) == bytes;
+        true
+    }
+
+    pub fn expects(&mut self, object: &ObjectName) -> bool {
+        self.sort();
+        self.index_of(object).is_some()
+    }
+
+    fn sort(&mut self) {
         if !self.is_sorted {
             self.objects.sort_unstable_by_key(|it| it.name_hash);
             self.is_sorted = true;
         }
-        let Some(index) = self.index_of(object) else { return false };
-        self.objects[index].is_found = u64::from(self.objects[index].bytes) == bytes;
-        true
     }
 
     pub fn is_complete(&self) -> bool {

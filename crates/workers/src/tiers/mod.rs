@@ -4,6 +4,7 @@
 mod cache;
 mod collect;
 mod inventory;
+mod offload;
 mod partition;
 mod purge;
 mod read;
@@ -59,6 +60,8 @@ struct Condition {
     problem: Option<String>,
     lost: Option<Piece>,
     pending_bytes: u64,
+    /// This object shows that the node runs on an old copy of its data directory.
+    newer_object: Option<String>,
 }
 
 /// The folder with a partition's objects. A restored cluster has a new id, so it leaves those of the original alone.
@@ -125,10 +128,21 @@ impl Tiers {
                 .clone()
                 .or_else(|| led.values().find_map(|it| it.problem.clone()))
                 .or(read_problem.map(|it| it.0)),
+            newer_object: led.values().find_map(|it| it.newer_object.clone()),
             losses: losses.take(LOSSES_REPORTED_MAX).collect(),
             pending_bytes: led.values().map(|it| it.pending_bytes).sum(),
             ..self.totals.lock().clone()
         }
+    }
+
+    /// Fails while the node must not change the store.
+    fn check_not_a_copy(&self) -> Result<()> {
+        if self.led.lock().values().any(|it| it.newer_object.is_some()) {
+            return Err(store::unfit(
+                "this node runs on an old copy of its data directory, and leaves the store alone",
+            ));
+        }
+        Ok(())
     }
 
     fn note_outcome(&self, group: GroupId, outcome: Result<()>) {

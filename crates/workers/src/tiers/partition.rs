@@ -1,4 +1,4 @@
-//! Decides when the leader of a partition uploads, applies the retention, and deletes objects.
+//! Decides when the leader of a partition uploads, applies the retention, offloads, and deletes objects.
 
 use std::sync::Arc;
 
@@ -63,24 +63,36 @@ impl Keeper {
         loop {
             let mut has_uploaded = false;
             let status = tiers.status(Target::Here, self.group).await.ok().filter(|it| it.term == self.term);
-            let config = tiers.context.metadata().partition_config(self.group).map(|it| it.into_owned());
+            let state = tiers.context.metadata();
+            let config = state.tiering_topic(self.group).map(|topic| state.topic_config(topic).into_owned());
+            drop(state);
             if let Some((status, config)) = status.zip(config) {
                 tiers.led.lock().entry(self.group).or_default().pending_bytes = status.pending_bytes;
                 // A full store needs the deletions, and a lost page must not stop the uploads.
                 let expired = self.expire(&status, Retention::of(&config)).await;
                 let collected = self.collect(&status).await;
-                let uploaded = self.upload(&status, &config).await;
+                let offloaded = self.offload(&status).await;
+                // After a rewind, the status is outdated.
+                let uploaded = if offloaded == Ok(true) { Ok(true) } else { self.upload(&status, &config).await };
                 has_uploaded = uploaded == Ok(true);
                 if uploaded.is_err() || collected.is_err() {
                     self.audit_at = self.audit_at.min(tiers.after(AUDIT_AFTER_FAILURE));
                     self.late_until = tiers.after(LATE_INTERVALS);
                 }
-                tiers.note_outcome(self.group, uploaded.and(collected).and(expired));
+                tiers.note_outcome(self.group, uploaded.and(collected).and(offloaded).and(expired));
             }
             if !has_uploaded {
                 tiers.context.sleep(tiers.pace.tier_interval).await;
             }
         }
+    }
+
+    async fn offload(&mut self, status: &TierStatus) -> Result<bool> {
+        let has_rewound = self.tiers.offload(self.group, status).await?;
+        if has_rewound {
+            self.audit_at = self.tiers.after(0);
+        }
+        Ok(has_rewound)
     }
 
     /// Returns an upper bound of the number of objects in the list.
@@ -130,7 +142,8 @@ impl Keeper {
         let is_checked = self
             .checked
             .is_some_and(|it| (it.0, it.1) == (retention, size) && tiers.context.elapsed(it.2).0 < pause_ms);
-        if is_checked || tiers.context.metadata().is_linked(group) {
+        let state = tiers.context.metadata();
+        if is_checked || state.is_linked(group) || state.is_restoring(group) {
             return Ok(());
         }
         let mut expiry = Expiry::new(status, &retention);

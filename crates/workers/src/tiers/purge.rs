@@ -26,7 +26,7 @@ impl Tiers {
         }
     }
 
-    async fn change(&self, change: TierChange) -> Result<()> {
+    pub(super) async fn change(&self, change: TierChange) -> Result<()> {
         self.context.commit(ANSWER_WITHIN, Command::ChangeTiers { change }).await.map(drop)
     }
 

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use base::{ErrorCode, GroupId, Millis};
+use engine::Target;
 use futures::FutureExt;
 use parking_lot::Mutex;
 use stream::Seek;
-use stream::tier::{Block, Piece, Tier};
+use stream::tier::{Block, Piece, Tier, TierStatus};
 
 use super::Tiers;
 use super::cache::{Cache, Content, Loading};
@@ -47,6 +48,22 @@ impl Tiers {
             }
         }
         Ok(Block::default())
+    }
+
+    /// The offset after the lost piece that has this offset. It is `None` if the records there can be read.
+    pub(crate) async fn end_of_loss(self: &Arc<Self>, group: GroupId, offset: i64) -> Result<Option<i64>> {
+        let TierStatus { tier, local, .. } = self.status(Target::Leader(group), group).await?;
+        let mut list = tier.pieces;
+        while let Some(&piece) = list.iter().find(|piece| (piece.base..piece.next).contains(&offset)) {
+            match self.load(group, piece).await {
+                Err(failure) if failure.code == ErrorCode::Corrupt => {
+                    let end = local.map_or(piece.next, |local| local.start.min(piece.next));
+                    return Ok(Some(end).filter(|end| *end > offset));
+                }
+                content => list.clone_from(&content?.list),
+            }
+        }
+        Ok(None)
     }
 
     /// The greatest timestamp of the retained batches. The piece in which the log starts also sums up deleted ones, so it is
@@ -132,7 +149,13 @@ impl Tiers {
             let plain = files.unpack(&stored, piece.hash)?;
             Some(match piece.is_block() {
                 true => Content { block: wire::decode(&plain).ok()?, list: Vec::new() },
-                false => Content { block: Block::default(), list: wire::decode(&plain).ok()? },
+                false => {
+                    let mut list: Vec<Piece> = wire::decode(&plain).ok()?;
+                    // A piece that was cut when it was lost may have been put back.
+                    list.retain(|child| child.base < piece.next);
+                    list.iter_mut().filter(|it| it.next > piece.next).for_each(|it| *it = it.cut_at(piece.next));
+                    Content { block: Block::default(), list }
+                }
             })
         };
         self.context.compute(decode).await?.ok_or_else(|| self.note_loss(group, piece))

@@ -142,6 +142,17 @@ impl Tiers {
         Ok(())
     }
 
+    /// Whether this node can use the store, if there is one. A check that has never run is not taken for a success.
+    pub(crate) async fn reaches_store(&self) -> bool {
+        if self.context.metadata().tiers.store.is_none() {
+            return true;
+        }
+        if self.store_problem.lock().is_some() {
+            return false;
+        }
+        self.context.timeout(self.intervals(CHECK_INTERVALS), self.files()).await.is_some_and(|files| files.is_ok())
+    }
+
     /// This also keeps the store open, so that the first read does not wait for the key.
     pub(super) async fn watch_store(&self) {
         loop {

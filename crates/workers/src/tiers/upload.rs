@@ -6,6 +6,7 @@ use backup::TierFiles;
 use base::simulation::{Plant, planted};
 use base::{ErrorCode, GroupId};
 use engine::{ReadPartition, Reply, Request, Target};
+use metadata::tiers::TierChange;
 use minicbor::Encode;
 use stream::BatchHeader;
 use stream::tier::{Block, ObjectName, Piece, TierRequest, TierStatus};
@@ -24,6 +25,7 @@ pub(super) struct Upload<'a> {
     tiers: &'a Tiers,
     group: GroupId,
     status: &'a TierStatus,
+    store_id: u64,
     files: Arc<TierFiles>,
     object: Vec<u8>,
     first_timestamp: Option<i64>,
@@ -31,7 +33,16 @@ pub(super) struct Upload<'a> {
 
 impl<'a> Upload<'a> {
     pub async fn new(tiers: &'a Tiers, group: GroupId, status: &'a TierStatus) -> Result<Upload<'a>> {
-        Ok(Upload { tiers, group, status, files: tiers.files().await?, object: Vec::new(), first_timestamp: None })
+        let store_id = tiers.context.metadata().tiers.store.as_ref().map_or(0, |store| store.id);
+        Ok(Upload {
+            tiers,
+            group,
+            status,
+            store_id,
+            files: tiers.files().await?,
+            object: Vec::new(),
+            first_timestamp: None,
+        })
     }
 
     /// The object's youngest record keeps all others, so it covers at most `span_ms`.
@@ -109,10 +120,19 @@ impl<'a> Upload<'a> {
         Ok(Piece { position, length: stored.len() as u64, hash, ..piece })
     }
 
-    /// Ends the object with a list, stores it, and offers it to the partition.
-    pub async fn finish(mut self, mut list: Vec<Piece>) -> Result<()> {
+    /// Stores the object, and offers it to the partition.
+    pub async fn finish(self, list: Vec<Piece>) -> Result<()> {
         let (tiers, group) = (self.tiers, self.group);
-        let piece = Piece::of_list(&list).expect("an upload begins only for records or pieces");
+        let level = list.last().map_or(0, |last| last.level + 1);
+        let piece = self.store(list, level).await?;
+        tiers.ask(group, TierRequest::Add(Box::new(piece))).await
+    }
+
+    /// Ends the object with a list, and stores it.
+    pub async fn store(mut self, mut list: Vec<Piece>, level: u8) -> Result<Piece> {
+        let (tiers, group) = (self.tiers, self.group);
+        tiers.check_not_a_copy()?;
+        let piece = Piece { level, ..Piece::of_list(&list).expect("an upload begins only for records or pieces") };
         let object = ObjectName {
             base: piece.base,
             next: piece.next,
@@ -129,11 +149,11 @@ impl<'a> Upload<'a> {
         }
         // An empty mount point would have taken the object too.
         self.files.check().await.map_err(failure)?;
+        let known = tiers.context.metadata().tiers.clone();
+        if known.is_unused.is_some() || known.store.as_ref().is_none_or(|store| store.id != self.store_id) {
+            tiers.change(TierChange::Use(self.store_id)).await?;
+        }
         tiers.totals.lock().uploaded_bytes += piece.position + piece.length;
-        tiers
-            .context
-            .request(ANSWER_WITHIN, Target::Here, Request::Tier { group, request: TierRequest::Add(Box::new(piece)) })
-            .await
-            .map(drop)
+        Ok(piece)
     }
 }

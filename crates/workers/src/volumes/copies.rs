@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base::{ErrorCode, GroupId, Millis};
+use base::{ErrorCode, GroupId, Millis, NodeId};
 use compute::{VolumeChange, VolumeRecord, VolumeStep, VolumeWork};
 use futures::future::join;
 use futures::stream::try_unfold;
@@ -17,7 +17,8 @@ use volume::{Command as Entry, Query};
 
 use super::client::VolumeClient;
 use super::mirror::{self, Mirror};
-use super::{COPIES_MAX, REQUEST_WITHIN, RETRY, pending_work};
+use super::{COPIES_MAX, REQUEST_WITHIN, RETRY, pending_work, room, sizes, spares};
+use crate::conditions::{Observation, observe};
 use crate::context::race;
 use crate::ports::{self, Ports};
 use crate::runners::{for_each_assigned, while_leading};
@@ -46,12 +47,14 @@ fn task_of(volume: &VolumeRecord) -> Option<u64> {
     Some(volume.task.as_ref()?.id).filter(|_| volume.replication.is_some() || volume.is_converting())
 }
 
-pub(crate) async fn run(services: Services, ports: Ports) {
+pub(crate) async fn run(services: Services, ports: Ports, condition_interval: Millis) {
     let context = &services.context.clone();
     let copier = &Copier { context: context.clone(), services, ports, turns: Semaphore::new(COPIES_MAX) };
     let own = |volume: &VolumeRecord| task_of(volume).filter(|_| volume.worker() == context.me());
     let tasks = for_each_assigned(context, |state| &state.volumes, own, |name, task, _| copier.carry_out(name, task));
-    join(tasks, while_leading(context, || watch_workers(context))).await;
+    let retire_spares = || spares::run(&copier.services, Millis(condition_interval.0 / 4));
+    let tasks = race(tasks, sizes::run(context, &*copier.ports.volumes));
+    join(tasks, while_leading(context, || race(watch_workers(context), retire_spares()))).await;
 }
 
 async fn watch_workers(context: &Context) {
@@ -120,22 +123,36 @@ impl Copier {
         if let VolumeChange::Grow(mib) = work.task.change {
             let client = VolumeClient::for_task(&self.context, group_of(&work.volume, None)?);
             let (_, blocks) = client.commit(&Entry::Grow((mib << 20) / BLOCK_BYTES)).await?;
-            self.ports.volumes.announce_size(work, blocks * BLOCK_BYTES).await;
+            self.ports.volumes.announce_size(&work.users, work.volume.id, blocks * BLOCK_BYTES).await;
             return Ok(());
         }
         let is_long = !matches!(work.task.change, VolumeChange::Create { .. });
         let _turn = if is_long { self.turns.acquire().await.ok() } else { None };
+        let seen = self.observe_nodes(work).await;
         let id = self.step(work, VolumeStep::Draft(self.context.me())).await?;
         let draft =
             |state: &Metadata| state.volumes.get(&work.volume.name)?.draft.clone().filter(|draft| draft.id == id);
         let superseded = || Failure::new(ErrorCode::StaleEpoch, "another attempt has begun");
         let groups = draft(&self.context.metadata()).ok_or_else(superseded)?.groups;
+        if let Some(&target) = groups.first() {
+            room::check(&self.context.metadata(), &seen, source_of(work), target)?;
+        }
         let watch = async {
             self.context.until(|state| draft(state).is_none()).await;
             Err(superseded())
         };
         race(watch, self.fill(work, &groups)).await?;
         self.step(work, VolumeStep::Adopt(id)).await.map(drop)
+    }
+
+    /// Has the nodes report their room, by which the draft is placed. A large cluster goes by their last reports instead.
+    async fn observe_nodes(&self, work: &VolumeWork) -> BTreeMap<NodeId, Observation> {
+        let state = self.context.metadata();
+        let nodes = match state.is_large() {
+            true => source_of(work).and_then(|group| Some(state.partitions.get(&group)?.nodes())).unwrap_or_default(),
+            false => state.nodes.keys().copied().collect(),
+        };
+        observe(&self.services, nodes).await
     }
 
     async fn fill(&self, work: &VolumeWork, groups: &[GroupId]) -> Result<()> {
@@ -229,6 +246,16 @@ impl Copier {
         }
         Ok(())
     }
+}
+
+/// The group that a task copies.
+fn source_of(work: &VolumeWork) -> Option<GroupId> {
+    let snapshot = match &work.task.change {
+        VolumeChange::Clone { snapshot, .. } => snapshot.as_deref(),
+        VolumeChange::Restore(snapshot) => Some(snapshot.as_str()),
+        _ => None,
+    };
+    group_of(&work.source, snapshot).ok()
 }
 
 fn group_of(volume: &VolumeRecord, snapshot: Option<&str>) -> Result<GroupId> {

@@ -120,8 +120,8 @@ impl StateMachine for PartitionMachine {
         mark(Mark::ArchiveReplayed);
         **recovered = archived.join(recovered);
         *begins = archived.origin.meta.clone();
-        for (reason, lost) in replicas.archive.adopt(group, entry.replica, files) {
-            replicas.found_damage(&Damage { group, reason, lost: Some(lost), flaw: None, term: None });
+        for archive::Absent { reason, lost, flaw } in replicas.archive.adopt(group, entry.replica, files) {
+            replicas.found_damage(&Damage { group, reason, lost: Some(lost), flaw, term: None });
         }
         continue_from(replicas, group, archived);
         replicas.replay_next(group, now);

@@ -49,7 +49,7 @@ impl StateMachine for VolumeMachine {
     }
 
     fn load_empty(&self, replicas: &mut Replicas, group: GroupId) {
-        replicas.with_volume(group, |it| it.replica.open(None));
+        replicas.with_volume(group, |it| it.replica.create());
     }
 
     fn load(&self, replicas: &mut Replicas, group: GroupId, checkpoint: Bytes, now: Now) {
@@ -58,7 +58,7 @@ impl StateMachine for VolumeMachine {
         entry.basis = saved.basis;
         let index = entry.applied;
         replicas.archive.adopt(group, entry.replica, Vec::new());
-        replicas.with_volume(group, |it| it.replica.open(Some((index, saved.state))));
+        replicas.with_volume(group, |it| it.replica.open(index, saved.state, saved.has_sync_point == Some(true)));
         replicas.replay_next(group, now);
     }
 

@@ -2,7 +2,7 @@
 //! this node's copy of the cluster's state may be behind.
 
 use base::simulation::{Plant, planted};
-use base::{ErrorCode, GroupId, Now};
+use base::{ClusterVersion, ErrorCode, GroupId, Now};
 use multiraft::ProposeError;
 use stream::PartitionCommand;
 use stream::mirror::{MirrorRequest, MirrorState, MirrorStatus};
@@ -63,6 +63,7 @@ impl Replicas {
                 return self.propose_staged(origin, (group, term), Acks::All, &staged, now).map_err(refusal);
             }
             MirrorRequest::StartAt(offset) => PartitionCommand::StartAt(offset),
+            _ if promotes && self.metadata.cluster_version >= ClusterVersion::V6 => PartitionCommand::Promote,
             MirrorRequest::Set(state) => PartitionCommand::Mirror(state),
         };
         let index = self.propose_command(group, &command, now).map_err(refusal)?;

@@ -183,6 +183,7 @@ impl PartitionReplica {
         update.high_watermark = self.state.next_offset();
         update.log_start_offset = self.state.local_start_offset();
         update.tier = self.state.tier().cloned();
+        update.promoted_at = self.state.promoted_at();
         update.transactions = self.state.transaction_index();
         update
     }

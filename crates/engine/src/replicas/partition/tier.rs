@@ -4,7 +4,7 @@ use base::simulation::{Plant, planted};
 use base::{ErrorCode, GroupId, Now};
 use multiraft::ProposeError;
 use stream::PartitionCommand;
-use stream::tier::{TierCommand, TierRequest, TierStatus};
+use stream::tier::{LocalRecords, TierCommand, TierRequest, TierStatus};
 use stream::topic::{Retention, Tiering};
 
 use super::retention::{Age, first_retained, needs_date};
@@ -17,38 +17,44 @@ use crate::{Reply, RequestError, TierView};
 impl Replicas {
     pub(super) fn drive_tiers(&mut self, now: Now) {
         let led = self.groups.iter().filter(|(_, it)| it.active).map(|(group, _)| *group);
-        let due = led
-            .flat_map(|group| self.due_for_tier(group, now).into_iter().flatten().map(move |command| (group, command)));
+        let due = led.filter_map(|group| Some((group, self.due_for_tier(group, now)?)));
         for (group, command) in due.collect::<Vec<_>>() {
             // A refused command is due again the next time.
             let _ = self.propose_command(group, &command, now);
         }
     }
 
-    fn due_for_tier(&self, group: GroupId, now: Now) -> Option<Vec<PartitionCommand>> {
+    fn due_for_tier(&self, group: GroupId, now: Now) -> Option<PartitionCommand> {
         let replica = self.partition(group)?;
-        let tier = replica.state.tier()?;
-        let Some(Tiering { local, .. }) = Tiering::of(&self.metadata.partition_config(group)?) else {
-            return Some(Vec::from_iter(self.switch_for_tier(group)));
-        };
-        let local = Retention { ms: local.ms.filter(|_| self.clocks.confirms(now)), ..local };
-        let files = self.archive.files(group);
-        let age = Age::for_offload(now.wall);
-        let start = first_retained(replica, &local, age, files).map(|start| tier.uploaded_of(start));
-        let offload = start
-            .filter(|start| *start > replica.start_offset())
-            .map(|start| TierCommand::Offload(start, self.metadata.applied));
-        let date = needs_date(replica, &local, age, files).then_some(PartitionCommand::Date(now.wall.0));
-        Some(offload.map(PartitionCommand::Tier).into_iter().chain(date).collect())
+        replica.state.tier()?;
+        let Some(local) = self.local_retention(group, now) else { return self.switch_for_tier(group) };
+        needs_date(replica, &local, Age::for_offload(now.wall), self.archive.files(group))
+            .then_some(PartitionCommand::Date(now.wall.0))
+    }
+
+    fn local_retention(&self, group: GroupId, now: Now) -> Option<Retention> {
+        let Tiering { local, .. } = Tiering::of(&self.metadata.topic_config(self.metadata.tiering_topic(group)?))?;
+        Some(Retention { ms: local.ms.filter(|_| self.clocks.confirms(now)), ..local })
+    }
+
+    fn local_records(&self, group: GroupId, now: Now) -> Option<LocalRecords> {
+        let replica = self.partition(group)?;
+        let (tier, start) = (replica.state.tier()?, replica.start_offset());
+        let retained = self
+            .local_retention(group, now)
+            .and_then(|local| first_retained(replica, &local, Age::for_offload(now.wall), self.archive.files(group)));
+        Some(LocalRecords { start, expendable_below: retained.map_or(start, |offset| tier.uploaded_of(offset)) })
     }
 
     /// This node's copy of the settings may be old, so tiering ends only by a change that is newer than `Tier::since`.
     fn switch_for_tier(&self, group: GroupId) -> Option<PartitionCommand> {
-        let topic = self.metadata.topics.get(&self.metadata.partitions.get(&group)?.topic)?;
+        let topic = self.metadata.tiering_topic(group)?;
         let command = match self.partition(group)?.state.tier() {
             None => topic.is_tiered().then_some(TierCommand::Begin(self.metadata.applied)),
             Some(tier) => {
-                let is_disabled = self.metadata.tiers.disabled.get(&topic.name).copied() > tier.since;
+                let disabled =
+                    self.metadata.tiers.disabled.get(&topic.name).filter(|_| !self.metadata.is_restoring(group));
+                let is_disabled = disabled.copied() > tier.since;
                 (is_disabled
                     || !topic.is_tiered() && tier.pieces.is_empty() && Some(self.metadata.applied) > tier.since)
                     .then_some(TierCommand::End)
@@ -66,26 +72,32 @@ impl Replicas {
     ) -> Result<(), RequestError> {
         let not_leader = || error(ErrorCode::NotLeader, "another node leads the partition");
         let status = self.tier_status(group, now).ok_or_else(not_leader)?;
-        match request {
+        let command = match request {
             TierRequest::Status => {
                 if let Some(switch) = self.switch_for_tier(group) {
                     // The worker asks again.
                     let _ = self.propose_command(group, &switch, now);
                 }
                 self.answer(origin, Ok(Reply::Tier(Box::new(status))));
+                return Ok(());
             }
             // A later leader may have deleted the object as an orphan.
             TierRequest::Add(piece) if piece.object.term != status.term => {
                 return Err(error(ErrorCode::LeaderChanged, "the leader has changed during the upload"));
             }
-            TierRequest::Add(piece) => {
-                let proposed = self.propose_command(group, &PartitionCommand::Tier(TierCommand::Add(*piece)), now);
-                let index = proposed
-                    .map_err(|it| if it == ProposeError::Busy { too_many_writes(group) } else { not_leader() })?;
-                let replica = self.groups.get_mut(&group).expect("it has taken the command");
-                replica.waiters.insert(index, Waiter { term: status.term, what: Awaited::Applied(origin) });
+            TierRequest::Add(piece) => TierCommand::Add(*piece),
+            TierRequest::Offload(seen_below) => {
+                // The settings may have changed while the worker looked at the objects.
+                let expendable_below = status.local.map_or(0, |local| local.expendable_below);
+                TierCommand::Offload(seen_below.min(expendable_below), self.metadata.applied)
             }
-        }
+            TierRequest::Rewind(rewind) => TierCommand::Rewind(*rewind),
+        };
+        let proposed = self.propose_command(group, &PartitionCommand::Tier(command), now);
+        let index =
+            proposed.map_err(|it| if it == ProposeError::Busy { too_many_writes(group) } else { not_leader() })?;
+        let replica = self.groups.get_mut(&group).expect("it has taken the command");
+        replica.waiters.insert(index, Waiter { term: status.term, what: Awaited::Applied(origin) });
         Ok(())
     }
 
@@ -104,6 +116,7 @@ impl Replicas {
                 .saturating_sub(self.bytes_from(group, last_stable_offset)?),
             unlisted_bytes_min: unlisted.map(|span| span.bytes).sum(),
             now: self.clocks.confirms(now).then_some(now.wall),
+            local: self.local_records(group, now),
             tier,
         })
     }

@@ -4,7 +4,7 @@
 //! a leader puts the checkpoint off while a follower that answers still needs them.
 
 use base::simulation::{Plant, planted};
-use base::{GroupId, Millis, Mono};
+use base::{ClusterVersion, GroupId, Millis, Mono};
 use journal::Checkpoint;
 use minicbor::{Decode, Encode};
 use wire::SnapshotMeta;
@@ -24,6 +24,9 @@ pub(crate) struct Saved {
     /// See [`crate::replicas::Group::basis`].
     #[n(1)]
     pub basis: u64,
+    /// Every image that has this checkpoint has noted a [sync point](volume::image::SyncPoint) for it. Since cluster version 6.
+    #[n(2)]
+    pub has_sync_point: Option<bool>,
 }
 
 /// A moment in the life of a log.
@@ -85,7 +88,8 @@ impl Replicas {
         }
         let meta =
             SnapshotMeta { index: group.applied, term: group.applied_term, membership: group.membership.clone() };
-        let saved = wire::encode(&Saved { state: volume.replica.state().clone(), basis: group.basis });
+        let has_sync_point = (self.metadata.cluster_version >= ClusterVersion::V6).then_some(true);
+        let saved = wire::encode(&Saved { state: volume.replica.state().clone(), basis: group.basis, has_sync_point });
         let whole = Checkpoint::install(id, group.replica, meta, saved, None);
         let checkpoint = Checkpoint { install: false, keep_from: group.applied + 1, ..whole };
         self.with_volume(id, |it| {

@@ -154,8 +154,12 @@ impl<'a> Fetch<'a> {
             }
         }
         // Each partition comes first in its turn.
-        let turn = self.request.session_epoch.unsigned_abs() as usize % readable.offers.len().max(1);
-        readable.offers.rotate_left(turn);
+        if !readable.offers.is_empty() {
+            let mut state = self.session.state.lock();
+            let turn = state.fetches % readable.offers.len();
+            readable.offers.rotate_left(turn);
+            state.fetches += 1;
+        }
         readable
     }
 

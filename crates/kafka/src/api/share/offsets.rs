@@ -114,7 +114,7 @@ async fn describe_partition(call: &Call, index: i32, known: Option<(GroupId, &Pr
     let read =
         ReadPartition { group, offset: i64::MAX, bytes_max: 1, since: None, wait_ms: None, read_committed: None };
     let lag = match call.request(Target::Leader(group), REQUEST_DEADLINE_DEFAULT, Request::ReadPartition(read)).await {
-        Ok(Reply::PartitionBatches(read)) => progress.lag(read.high_watermark),
+        Ok(Reply::PartitionBatches(read)) => progress.unfinished(read.log_start_offset..read.high_watermark),
         _ => -1,
     };
     DescribedPartition { index, start: progress.start(), lag }

@@ -38,6 +38,8 @@ pub(super) struct State {
     pub partitions: BTreeMap<SharePartition, Option<i64>>,
     /// The partitions in which the member may have locks, unless it has gone on to read them from another node.
     pub locked: BTreeSet<SharePartition>,
+    /// The fetches of this session so far. Its epoch will not do, because acknowledgements raise that too.
+    pub fetches: usize,
     memory: Lease,
 }
 
@@ -63,6 +65,7 @@ impl Sessions {
                     next_epoch: OPEN,
                     partitions: BTreeMap::new(),
                     locked,
+                    fetches: 0,
                     memory: call.sessions.lease(connection.host),
                 };
                 let session = Arc::new(Session { key: key.clone(), opened_by: call.clone(), state: Mutex::new(state) });

@@ -21,6 +21,7 @@ pub async fn run(client: Client) {
         for command in commands(&client, round) {
             if client.chance(50) && !client.is_closing() {
                 client.command(command).await;
+                client.count("commands of the administrator");
                 client.pause(20, 200).await;
             }
         }

@@ -1,6 +1,6 @@
 //! Updates and scales an app and drains nodes, while clients connect to its replicas.
 
-use base::{ClusterVersion, Millis, NodeId};
+use base::{Millis, NodeId};
 use compute::app::{AppRecord, AppSpec, Route, Tls};
 use compute::{Policy, Restart, VmOptions, VmSpec};
 use futures::FutureExt;
@@ -44,10 +44,7 @@ fn revision(state: &Metadata, path: &str, stop_first: bool) -> Command {
 
 /// In half of the runs, drains replace replicas instead of moving them live.
 pub async fn deploy(client: Client, seed: u64) {
-    if !client.await_version(ClusterVersion::V4).await {
-        return;
-    }
-    client.reach(|state| state.apps.is_empty().then(|| revision(state, "/", false))).await;
+    client.reach(|state| (!state.apps.contains_key(NAME)).then(|| revision(state, "/", false))).await;
     while !client.with(|outside| outside.calm) {
         client.pause(500, 6_000).await;
         let state = client.state();

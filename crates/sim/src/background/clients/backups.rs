@@ -1,7 +1,7 @@
 //! Makes, verifies, deletes and restores backups while others write, and compares each restore with the original.
 
 use base::{ErrorCode, Millis};
-use compute::VolumeChange;
+use compute::{VolumeChange, VolumeRecord};
 use coordinator::{GroupsReply, GroupsRequest};
 use engine::{Reply, Request, RequestError};
 use futures::future::{Either, select};
@@ -11,15 +11,15 @@ use ports::{
     BackupAction, BackupOptions, BackupRequest, BackupStep, Hosts, RestoreOptions, Restored, RunBackup, StoreAccess,
 };
 
-use super::{Client, images, writers};
+use super::{Client, images, volumes, writers};
 use crate::background::outside::{LastBackup, Shared};
 use crate::background::twins::{SparseFile, sealed};
 use crate::check::background::backups::EQUAL;
 use crate::check::background::images::KEPT;
-use crate::check::background::{Backups, tables};
+use crate::check::background::{Backups, tables, tiers};
 
-/// The second one exists in runs with transactions.
-pub const TOPICS: [&str; 2] = [writers::TOPIC, crate::applications::TOPIC];
+/// All but the first exist only with their workloads.
+pub const TOPICS: [&str; 3] = [writers::TOPIC, crate::applications::TOPIC, tiers::TOPIC];
 /// Begins the name of everything that is restored.
 pub const RESTORED: &str = "restored-";
 const STORE: &str = "s3://backups";
@@ -117,7 +117,7 @@ impl Operator {
             unencrypted_secrets: true,
         };
         let created = self.call(BackupAction::Create(options)).await?;
-        self.client.count("backups made");
+        self.client.acted("backups made");
         Ok(created)
     }
 
@@ -142,6 +142,9 @@ impl Operator {
             (0, name) => self.call(BackupAction::Verify(name)).await.map(drop),
             (1, Some(name)) => self.call(BackupAction::Delete(name)).await.map(drop),
             (2..4, name) => self.restore_vm(name).await,
+            (4 | 5, name) if self.client.state().volumes.contains_key(volumes::NAME) => {
+                self.restore_replicated(name).await
+            }
             (4..7, name) => self.restore_volume(name).await,
             (_, name) => self.restore_topics(name).await,
         };
@@ -179,7 +182,7 @@ impl Operator {
             let Some(original) = self.client.state().topics.get(topic).cloned() else { continue };
             let (name, created_ms) = self.restore(backup.clone(), Restored::Topic(topic.to_owned())).await?;
             let restored = self.client.state().topics[&name].clone();
-            self.client.count("topics compared");
+            self.client.acted("topics compared");
             self.client.with(|outside| {
                 let verdict = outside.backups.compare_topic(created_ms, &original, &outside.backups, &restored);
                 outside.check(EQUAL, verdict);
@@ -218,6 +221,26 @@ impl Operator {
             let verdict = outside.backups.compare_volume(created_ms, writes);
             outside.check(EQUAL, verdict);
         });
+        self.client.command(Command::ChangeVolume { name, change: VolumeChange::Delete }).await;
+        Ok(())
+    }
+
+    async fn restore_replicated(&mut self, backup: Option<String>) -> Result<(), RequestError> {
+        let (name, created_ms) = self.restore(backup, Restored::Volume(volumes::NAME.to_owned())).await?;
+        let is_converting = || self.client.state().volumes.get(&name).is_some_and(|volume| volume.task.is_some());
+        while is_converting() && !self.client.is_closing() {
+            self.client.pause(50, 100).await;
+        }
+        if let Some(group) = self.client.state().volumes.get(&name).and_then(VolumeRecord::group)
+            && let Some(content) = volumes::content(&self.client, group).await
+        {
+            self.client.acted("replicated volumes restored");
+            self.client.with(|outside| {
+                let since = outside.backups.volume_at(created_ms);
+                let verdict = since.and_then(|since| outside.volume.check_copy(since, &content));
+                outside.check(EQUAL, verdict);
+            });
+        }
         self.client.command(Command::ChangeVolume { name, change: VolumeChange::Delete }).await;
         Ok(())
     }
@@ -265,10 +288,18 @@ pub async fn restore_cluster(outside: Shared, backup: LastBackup, original: Back
     client.count("clusters compared");
     client.with(|outside| {
         outside.check(EQUAL, tables::compare(&backup.before, &backup.after, &restored));
-        for topic in TOPICS.into_iter().filter_map(|name| backup.before.topics.get(name)) {
+        let lasting = TOPICS.into_iter().filter(|name| backup.after.topics.contains_key(*name));
+        for topic in lasting.filter_map(|name| backup.before.topics.get(name)) {
             let verdict =
                 original.compare_topic(backup.created_ms, topic, &outside.backups, &restored.topics[&topic.name]);
             outside.check(EQUAL, verdict);
         }
     });
+    // The restore has uploaded the records of a tiered topic.
+    let group = restored.topics.get(tiers::TOPIC).map(|topic| topic.partitions[0]);
+    while let Some(group) = group.filter(|group| client.lock().tiered.contains_key(group))
+        && super::tiers::compare(client, group).await.is_none()
+    {
+        client.pause(50, 200).await;
+    }
 }

@@ -1,6 +1,6 @@
 //! Puts a topic on three nodes and leaves it to the balancer, again and again.
 
-use base::{ClusterVersion, TopicId};
+use base::TopicId;
 use metadata::{Command, Metadata, Reassignment};
 
 use super::Client;
@@ -9,7 +9,7 @@ use crate::check::background::balance::{SETTLES, TOPIC};
 const PARTITIONS: usize = 12;
 
 pub async fn run(client: Client) {
-    while client.await_version(ClusterVersion::V5).await {
+    loop {
         // The cluster may have been upgraded.
         let changes = vec![(metadata::cluster_settings::BALANCE_ENABLE.to_owned(), Some(true.to_string()))];
         client.reach(|state| (!state.balances()).then(|| Command::ConfigureCluster { changes: changes.clone() })).await;

@@ -1,6 +1,5 @@
 //! Deletes the history and restarts a VM now and then, and expects both to come back.
 
-use base::ClusterVersion;
 use compute::{VmDesired, VmSpec};
 use metadata::{Command, HISTORY_TOPIC};
 
@@ -12,9 +11,6 @@ const VM: &str = "restarted";
 const RESTARTED: &str = "a restart never leaves a VM stopped";
 
 pub async fn run(client: Client) {
-    if !client.await_version(ClusterVersion::V4).await {
-        return;
-    }
     let spec = VmSpec { cpus: 1, memory_mib: 128, image: "minimal".into(), node: None, options: None };
     client
         .reach(|state| state.vm(VM).is_none().then(|| Command::CreateVm { name: VM.into(), spec: spec.clone() }))

@@ -1,6 +1,5 @@
 //! Runs jobs on request, on a schedule and for records, while nodes are drained.
 
-use base::ClusterVersion;
 use compute::job::{Each, JobSpec, Missed, Overlap, Schedule};
 use compute::{Policy, VmOptions, VmSpec};
 use metadata::{Command, JobChange, RunRequest, RunSelection};
@@ -36,9 +35,6 @@ async fn delete(client: &Client, name: &str) {
 }
 
 pub async fn run(client: Client) {
-    if !client.await_version(ClusterVersion::V4).await {
-        return;
-    }
     let schedule = Schedule {
         cron: format!("*/{} * * * * *", TICK_MS / 1_000),
         timezone: "Europe/Berlin".into(),
@@ -80,9 +76,6 @@ pub async fn run(client: Client) {
 }
 
 pub async fn process_records(client: Client) {
-    if !client.await_version(ClusterVersion::V4).await {
-        return;
-    }
     for (id, topic) in (0xe0..).zip(TOPICS) {
         client.create_topic(topic, id).await;
     }

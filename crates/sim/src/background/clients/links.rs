@@ -1,5 +1,9 @@
 //! Uses a source, links it, promotes the link, and compares the two sides. This repeats until the run ends.
 
+mod producers;
+mod queue;
+mod source;
+
 use std::collections::BTreeMap;
 
 use base::GroupId;
@@ -11,20 +15,23 @@ use metadata::{Command, CoordinatorKind};
 use stream::mirror::MirrorRequest;
 use stream::{BatchHeader, Record};
 
+use self::source::{go_back, stop_clients, truncate, use_source};
 use super::Client;
-use crate::background::twins::source::{GROUP, Kafka, Log, TOPIC, marker};
-use crate::check::background::links::{FINAL, POSITIONS, PROGRESS, SAME_OFFSETS};
+use crate::background::twins::source::{GROUP, Kafka, Log, QUEUE, TOPIC, marker};
+use crate::check::background::links::{FINAL, NAMED, POSITIONS, PROGRESS, SAME_OFFSETS};
 
 const LINK: &str = "old";
-const PRODUCERS: [i64; 2] = [1, 2];
 
 fn change(change: LinkChange) -> Command {
     Command::ChangeLink { name: LINK.into(), change }
 }
 
 pub async fn run(client: Client) {
-    while !client.is_closing() && client.await_version(base::ClusterVersion::V5).await {
-        client.with(|outside| outside.source = Kafka { logs: vec![Log::default(), Log::default()], has_members: true });
+    while !client.is_closing() {
+        client.with(|outside| {
+            let restarts = outside.source.restarts;
+            outside.source = Kafka { logs: vec![Log::default(), Log::default()], has_members: true, restarts };
+        });
         client
             .reach(|state| state.links.is_empty().then(|| change(LinkChange::Create(Box::default(), String::new()))))
             .await;
@@ -34,8 +41,11 @@ pub async fn run(client: Client) {
         if force {
             client.reach(|state| state.links[LINK].phase.copies().then(|| change(LinkChange::Promote { force }))).await;
         } else {
-            if client.chance(40) {
-                truncate(&client).await;
+            match client.below(10) {
+                0..3 => truncate(&client).await,
+                3..6 => go_back(&client).await,
+                6..8 => queue::join(&client).await,
+                _ => {}
             }
             join(stop_clients(&client), promote(&client)).await;
         }
@@ -51,13 +61,17 @@ pub async fn run(client: Client) {
         require(&client, SAME_OFFSETS, force || counts.0 == counts.1, format!("the partition counts are {counts:?}"));
         for (number, group) in groups.into_iter().enumerate() {
             compare(&client, number, group, force).await;
+            producers::write_from_both_clusters(&client, group).await;
+            client.count("linked partitions compared");
         }
-        client.count(if force { "links promoted by force" } else { "links promoted" });
+        queue::leave(&client).await;
+        client.acted(if force { "links promoted by force" } else { "links promoted" });
         client.reach(|state| state.links.contains_key(LINK).then(|| change(LinkChange::Delete))).await;
         client
             .reach(|state| state.topics.contains_key(TOPIC).then(|| Command::DeleteTopic { name: TOPIC.into() }))
             .await;
     }
+    client.with(|outside| outside.awaited.remove(PROGRESS));
 }
 
 fn require(client: &Client, invariant: &'static str, holds: bool, detail: String) {
@@ -66,28 +80,6 @@ fn require(client: &Client, invariant: &'static str, holds: bool, detail: String
 
 fn partitions(client: &Client) -> Vec<GroupId> {
     client.state().topics.get(TOPIC).map(|topic| topic.partitions.clone()).unwrap_or_default()
-}
-
-async fn use_source(client: &Client) {
-    for _ in 0..100 + client.below(300) {
-        client.pause(0, 30).await;
-        let [action, place, size] = [200, 12, 4].map(|bound| client.below(bound) as usize);
-        let producer = PRODUCERS[client.below(2) as usize];
-        client.with(|outside| {
-            let logs = &mut outside.source.logs;
-            let count = logs.len();
-            let log = &mut logs[place % count];
-            match action {
-                0 if count < 4 => logs.push(Log::default()),
-                1..4 => log.elect(),
-                4..6 => log.start = log.start.max(log.stable() - size as i64),
-                6..16 => log.compact(size),
-                16..50 => log.position = log.end,
-                50..90 => log.end_transaction(producer, size < 2),
-                _ => log.write(1 + size as i64, (action < 140).then_some(producer)),
-            }
-        });
-    }
 }
 
 /// Tries what a client of a node with outdated tables could.
@@ -109,35 +101,6 @@ async fn intrude(client: &Client) {
     }
 }
 
-/// The source loses a record that is probably copied, and writes others in its place.
-async fn truncate(client: &Client) {
-    client.with(|outside| {
-        let log = &mut outside.source.logs[0];
-        PRODUCERS.into_iter().for_each(|producer| log.end_transaction(producer, true));
-        log.write(1, None);
-    });
-    client.pause(0, 1_500).await;
-    client.with(|outside| {
-        let log = &mut outside.source.logs[0];
-        log.elect_uncleanly();
-        log.write(1, None);
-        log.write(1, None);
-    });
-}
-
-/// The producers have stopped, but their transactions and the group end only while the promotion is tried.
-async fn stop_clients(client: &Client) {
-    client.pause(0, 3_000).await;
-    client.with(|outside| {
-        outside.source.logs.iter_mut().for_each(|log| log.position = log.stable());
-        outside.source.has_members = false;
-    });
-    client.pause(0, 3_000).await;
-    for producer in PRODUCERS {
-        client.with(|outside| outside.source.logs.iter_mut().for_each(|log| log.end_transaction(producer, true)));
-    }
-}
-
 async fn promote(client: &Client) {
     loop {
         let link = client.state().links[LINK].clone();
@@ -148,11 +111,20 @@ async fn promote(client: &Client) {
         if let Some(reason) = link.stops().next() {
             require(client, PROGRESS, reason.contains("in partition 0, the source has lost"), reason);
             client.count("truncations noticed by links");
+            client.with(|outside| outside.source.logs.iter_mut().for_each(|log| log.is_followed_from_birth = false));
             client.command(Command::DeleteTopic { name: TOPIC.into() }).await;
         } else if link.phase == LinkPhase::Following {
+            follow_advice(client, &link.refusals).await;
             client.command(change(LinkChange::Promote { force: false })).await;
         }
         client.pause(100, 200).await;
+    }
+}
+
+/// Does what a refused promotion asks for, or its operator would conclude.
+async fn follow_advice(client: &Client, refusals: &[String]) {
+    if refusals.iter().any(|reason| reason.contains(QUEUE) && reason.contains("members here")) {
+        queue::leave(client).await;
     }
 }
 
@@ -196,13 +168,13 @@ async fn compare(client: &Client, number: usize, group: GroupId, force: bool) {
         client.ask(group, Request::Mirror { group, request: late }).await.is_none(),
         format!("group {group} took a late copy"),
     );
-    let (wrong, position_there) = client.with(|outside| {
+    let wrong = client.with(|outside| {
         let log = &outside.source.logs[number];
         let differs = |offset: &i64| match copy.get(offset).and_then(Option::as_ref) {
             None => log.keeps(*offset) && log.committed.contains_key(offset),
             value => value != log.committed.get(offset),
         };
-        ((0..if force { end } else { end.max(log.end) }).find(differs), log.position)
+        (0..if force { end } else { end.max(log.end) }).find(differs)
     });
     require(
         client,
@@ -210,20 +182,35 @@ async fn compare(client: &Client, number: usize, group: GroupId, force: bool) {
         wrong.is_none(),
         format!("partition {number} ends at {end}, and differs at {wrong:?}"),
     );
-    let mut position = position_here(client, number).await;
+    let skipped = client.with(|outside| {
+        let log = &outside.source.logs[number];
+        let offsets = log.committed.range(..end).map(|(offset, _)| *offset).filter(|it| !log.compacted.contains(it));
+        outside.mirrors.first_skipped(group, offsets, !log.is_followed_from_birth)
+    });
+    require(client, NAMED, skipped.is_none(), format!("partition {number} has never had offset {skipped:?}"));
+    compare_positions(client, number, end, force).await;
+}
+
+async fn compare_positions(client: &Client, number: usize, end: i64, force: bool) {
+    let there = client.with(|outside| [outside.source.logs[number].position, outside.source.logs[number].queue_start]);
+    let read = async || [position_here(client, number).await, queue::start_here(client, number).await];
+    let mut here = read().await;
     // A former coordinator may answer for a moment.
     for _ in 0..50 {
-        if !force && position != Some(position_there) {
+        if !force && here != there.map(Some) {
             client.pause(100, 200).await;
-            position = position_here(client, number).await;
+            here = read().await;
         }
     }
-    let is_right = if force { position <= Some(end.min(position_there)) } else { position == Some(position_there) };
+    let is_right = here.into_iter().zip(there).all(|(here, there)| match force {
+        true => here <= Some(end.min(there)),
+        false => here == Some(there),
+    });
     require(
         client,
         POSITIONS,
         is_right,
-        format!("partition {number} ends at {end}, and has the position {position:?} for {position_there}"),
+        format!("partition {number} ends at {end}, and has the positions {here:?} for {there:?}"),
     );
 }
 

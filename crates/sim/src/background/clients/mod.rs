@@ -8,6 +8,7 @@ mod attachments;
 mod backups;
 mod balance;
 mod cluster_keys;
+mod crowding;
 mod history;
 mod images;
 mod jobs;
@@ -26,6 +27,7 @@ use base::{ClusterVersion, GroupId, NodeId};
 use engine::{Reply, Request};
 use futures::FutureExt;
 use futures::channel::oneshot;
+use futures::future::{BoxFuture, join};
 use metadata::{Command, Metadata, NodeLifecycle};
 use workers::ports::Node;
 
@@ -35,75 +37,64 @@ pub use self::writers::VOLUME;
 use super::outside::{Outside, Shared};
 use super::process::ProcessHandle;
 use super::tasks::Tasks;
+use crate::{SimConfig, Workload};
 
-pub fn start(cfg: &crate::SimConfig, outside: &Shared, tasks: &mut Tasks) {
-    let client = || Client(outside.clone());
-    if cfg.apps {
-        tasks.spawn(apps::deploy(client(), cfg.seed).boxed());
-        tasks.spawn(apps::connect(client()).boxed());
-        return;
-    }
-    if cfg.volumes {
-        tasks.spawn(volumes::run(client()).boxed());
-        return;
-    }
-    if cfg.balance {
-        outside.lock().balance = Some(Default::default());
-        tasks.spawn(balance::run(client()).boxed());
-    }
-    if cfg.tiers {
-        tasks.spawn(tiers::run(client(), crate::node::cluster_id(cfg.seed)).boxed());
-    }
-    if cfg.balance || cfg.tiers {
-        return;
-    }
-    if cfg.links {
-        tasks.spawn(links::run(client()).boxed());
-        return;
-    }
-    if cfg.sleep {
-        tasks.spawn(sleep::run(client()).boxed());
-        return;
-    }
-    if cfg.queries {
-        outside.lock().columns = Some(Default::default());
-        tasks.spawn(queries::run(client()).boxed());
-        return;
-    }
-    if cfg.history {
-        outside.lock().keeps_history = true;
-        tasks.spawn(history::run(client()).boxed());
-        return;
-    }
-    if cfg.batch {
-        tasks.spawn(jobs::run(client()).boxed());
-        tasks.spawn(jobs::process_records(client()).boxed());
-        tasks.spawn(queue::run(client()).boxed());
-        return;
-    }
-    let clients = [
-        administrator::run(client()).boxed(),
-        alerts::run(client()).boxed(),
-        attachments::run(client()).boxed(),
-        backups::run(client()).boxed(),
-        cluster_keys::run(client()).boxed(),
-        images::run(client()).boxed(),
-        own_topics::audit(client()).boxed(),
-        own_topics::monitor_offsets(client()).boxed(),
-        own_topics::print(client()).boxed(),
-        webhooks::run(client()).boxed(),
-        writers::write_records(client()).boxed(),
-        writers::write_volume(client()).boxed(),
-    ];
-    for run in clients {
-        let client = client();
+pub fn start(cfg: &SimConfig, outside: &Shared, tasks: &mut Tasks) {
+    outside.with(|outside| {
+        outside.balance = cfg.has(Workload::Balance).then(Default::default);
+        outside.columns = cfg.has(Workload::Queries).then(Default::default);
+        outside.keeps_history = cfg.has(Workload::History);
+    });
+    for workload in cfg.workloads.iter().filter(|workload| workload.needs_workers()) {
+        outside.lock().unfinished.insert(workload);
+        let client = Client(outside.clone());
+        let (version, run) = client_of(workload, Client(outside.clone()), cfg.seed);
         tasks.spawn(Box::pin(async move {
-            if client.await_version(ClusterVersion::V3).await {
+            if client.await_version(version).await {
                 run.await;
             } else {
                 client.count("clients idle at an old cluster version");
             }
+            client.lock().unfinished.remove(&workload);
         }));
+    }
+}
+
+/// The user of a workload, and the cluster version that it needs.
+fn client_of(workload: Workload, client: Client, seed: u64) -> (ClusterVersion, BoxFuture<'static, ()>) {
+    let other = Client(client.0.clone());
+    match workload {
+        Workload::Apps => {
+            (ClusterVersion::V4, join(apps::deploy(client, seed), apps::connect(other)).map(drop).boxed())
+        }
+        Workload::Volumes => (ClusterVersion::V5, volumes::run(client).boxed()),
+        Workload::Balance => (ClusterVersion::V5, balance::run(client).boxed()),
+        Workload::Tiers => (ClusterVersion::V5, tiers::run(client, crate::node::cluster_id(seed)).boxed()),
+        Workload::Links => (ClusterVersion::V5, links::run(client).boxed()),
+        Workload::Sleep => (ClusterVersion::V5, sleep::run(client).boxed()),
+        Workload::Queries => (ClusterVersion::V4, queries::run(client).boxed()),
+        Workload::History => (ClusterVersion::V4, history::run(client).boxed()),
+        Workload::Jobs => (ClusterVersion::V4, join(jobs::run(client), jobs::process_records(other)).map(drop).boxed()),
+        Workload::Queue => (ClusterVersion::V4, queue::run(client).boxed()),
+        Workload::Administrator => (ClusterVersion::V3, administrator::run(client).boxed()),
+        Workload::Alerts => (ClusterVersion::V3, alerts::run(client).boxed()),
+        Workload::Erlang => (ClusterVersion::V3, attachments::run(client).boxed()),
+        Workload::Backups => (ClusterVersion::V3, backups::run(client).boxed()),
+        Workload::ClusterKeys => (ClusterVersion::V3, cluster_keys::run(client).boxed()),
+        Workload::Images => (ClusterVersion::V3, images::run(client).boxed()),
+        Workload::Audit => (ClusterVersion::V3, own_topics::audit(client).boxed()),
+        Workload::Offsets => (ClusterVersion::V3, own_topics::monitor_offsets(client).boxed()),
+        Workload::Console => (ClusterVersion::V3, own_topics::print(client).boxed()),
+        Workload::Webhooks => (ClusterVersion::V3, webhooks::run(client).boxed()),
+        Workload::Pipeline => (ClusterVersion::V3, writers::write_records(client).boxed()),
+        Workload::LocalVolume => (ClusterVersion::V3, writers::write_volume(client).boxed()),
+        Workload::Crowding => (ClusterVersion::V6, crowding::run(client).boxed()),
+        Workload::Compaction
+        | Workload::Locks
+        | Workload::Transactions
+        | Workload::Reassignments
+        | Workload::Failover
+        | Workload::Moves => unreachable!("the world itself runs {workload}"),
     }
 }
 

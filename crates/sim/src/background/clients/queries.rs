@@ -1,6 +1,5 @@
 //! Turns on columns for the topics of the other clients, and has them compared with the log.
 
-use base::ClusterVersion;
 use futures::StreamExt;
 use metadata::{Command, Metadata, TopicRecord};
 use ports::{Hosts, RunQuery, keeper, wanted_kinds};
@@ -26,9 +25,6 @@ fn switch(state: &Metadata, on: bool) -> Option<Command> {
 }
 
 pub async fn run(client: Client) {
-    if !client.await_version(ClusterVersion::V4).await {
-        return;
-    }
     let names = || topics(&client.state()).map(|topic| topic.name.clone()).collect::<Vec<_>>();
     while !client.is_closing() {
         client.reach(|state| switch(state, true)).await;

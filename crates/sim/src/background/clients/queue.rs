@@ -1,6 +1,6 @@
 //! The members of a share group. They accept, release, reject and renew records, and abandon some.
 
-use base::{ClusterVersion, GroupId, TopicId};
+use base::{GroupId, TopicId};
 use coordinator::GroupsReply;
 use coordinator::share::{
     Acknowledgement, DEAD_LETTER_TOPIC, Exchange, Exchanged, Offer, ShareCall, ShareHeartbeat, SharePartition,
@@ -21,9 +21,6 @@ const PARTITION: SharePartition = SharePartition { topic_id: TopicId([0xd0; 16])
 const KIND: CoordinatorKind = CoordinatorKind::ConsumerGroups;
 
 pub async fn run(client: Client) {
-    if !client.await_version(ClusterVersion::V4).await {
-        return;
-    }
     client.create_topic(TOPIC, 0xd0).await;
     client.create_topic(DEAD_LETTERS, 0xd1).await;
     let changes = vec![
@@ -31,7 +28,7 @@ pub async fn run(client: Client) {
         ("share.record.lock.duration.ms".into(), Some(LOCK_MS.to_string())),
     ];
     let configure = |changes| Command::ConfigureGroup { group: GROUP.into(), changes };
-    client.reach(|state| state.group_settings.is_empty().then(|| configure(changes.clone()))).await;
+    client.reach(|state| (!state.group_settings.contains_key(GROUP)).then(|| configure(changes.clone()))).await;
     client
         .reach(|state| {
             (!state.coordinators.contains_key(&KIND))

@@ -2,7 +2,6 @@
 //!
 //! One thing happens at a time, so that no later client makes up for a wake that was lost.
 
-use base::ClusterVersion;
 use compute::app::scaling::Scaling;
 use compute::app::{AppRecord, AppSpec};
 use compute::{FolderMount, Policy, Restart, VmOptions, VmSpec};
@@ -54,12 +53,9 @@ fn ready_replicas(state: &Metadata) -> u32 {
 }
 
 pub async fn run(client: Client) {
-    if !client.await_version(ClusterVersion::V5).await {
-        return;
-    }
     client.create_topic(NAME, 0x51).await;
     client.create_topic(OTHER_TOPIC, 0x52).await;
-    client.reach(|state| state.apps.is_empty().then(|| revision(state))).await;
+    client.reach(|state| (!state.apps.contains_key(NAME)).then(|| revision(state))).await;
     join(act(&client), consume(&client)).await;
 }
 

@@ -1,34 +1,36 @@
-//! Writes to a tiered topic, deletes from it, and compares what the store returns, while the store comes and goes.
+//! Writes to a tiered topic, deletes from it, and compares what the store returns, while the store comes, goes and loses
+//! objects.
 
 use std::collections::BTreeSet;
 
 use base::{ClusterId, ClusterVersion, ErrorCode, GroupId, Millis};
-use engine::{Reply, Request};
-use futures::future::join3;
+use engine::{Acks, Produce, Reply, Request};
+use futures::future::join4;
 use metadata::Command;
 use metadata::tiers::{TierChange, TierStore};
 use ports::{Hosts, ProbeTierStore};
 use rpc::Clock;
-use stream::tier::{ObjectName, Tier, TierRequest};
+use stream::tier::{ObjectName, Piece, Tier, TierRequest};
 use stream::topic::{DELETE_ON_DISABLE, REMOTE_STORAGE};
 use stream::{BatchHeader, Seek};
 use workers::tier_folder;
 
 use super::Client;
 use crate::background::outside::Outside;
-use crate::check::background::tiers::{NO_ORPHANS, OWN_OBJECTS, READABLE, RETENTION_BYTES, TOPIC};
+use crate::check::background::tiers::{NAMED, NO_ORPHANS, OWN_OBJECTS, READABLE, RETENTION_BYTES, TOPIC};
+use crate::records::{self, Producer};
 
 pub async fn run(client: Client, cluster: ClusterId) {
     let client = &client;
-    if !client.await_version(ClusterVersion::V5).await {
-        return;
-    }
     set_up_store(client).await;
+    let cut_off = client.some_member().filter(|_| client.fault("nodes without the store", 300));
+    client.with(|outside| cut_off.map(|node| outside.host(node).lacks_store = true));
     client.create_topic(TOPIC, 68).await;
     let group = client.state().topics[TOPIC].partitions[0];
     // A restored cluster and its original have groups with the same ids.
     let [folder, foreign] = [cluster, ClusterId([9; 16])].map(|it| tier_folder(it, group));
     client.with(|outside| outside.store.insert(format!("{foreign}/{}", ObjectName::default()), Vec::new()));
+    client.with(|outside| outside.tiered.insert(group, Default::default()));
     switch(client, true).await;
     let read = async {
         while !client.is_closing() {
@@ -36,7 +38,7 @@ pub async fn run(client: Client, cluster: ClusterId) {
             client.pause(0, 1_000).await;
         }
     };
-    join3(write(client, group), read, disturb_store(client)).await;
+    join4(write(client, group), read, disturb_store(client), lose_objects(client, group, &folder)).await;
 
     client.eventually(NO_ORPHANS, |outside| surplus(outside, group, &folder)).await;
     client.with(|outside| outside.awaited.insert(READABLE, "the store cannot be read".into()));
@@ -44,6 +46,9 @@ pub async fn run(client: Client, cluster: ClusterId) {
         client.pause(50, 200).await;
     }
     client.with(|outside| outside.awaited.remove(READABLE));
+    if client.chance(30) {
+        meet_the_original(client, group, &folder).await;
+    }
     if client.chance(50) {
         client.with(|outside| outside.tiered.entry(group).or_default().asked = i64::MAX);
         switch(client, false).await;
@@ -79,7 +84,7 @@ async fn switch(client: &Client, is_on: bool) {
         (REMOTE_STORAGE, is_on.to_string()),
         (DELETE_ON_DISABLE, true.to_string()),
         ("retention.bytes", RETENTION_BYTES.to_string()),
-        ("local.retention.bytes", (client.below(3) * 5_000).to_string()),
+        ("local.retention.bytes", [0, 5_000, 10_000, 40_000][client.below(4) as usize].to_string()),
         ("segment.bytes", 2_500.to_string()),
         ("segment.ms", 500.to_string()),
     ];
@@ -89,12 +94,15 @@ async fn switch(client: &Client, is_on: bool) {
 }
 
 async fn write(client: &Client, group: GroupId) {
+    let mut values = 0..;
     while !client.is_closing() {
-        let values = (0..=client.below(3)).map(|_| "x".repeat(client.below(300) as usize)).collect();
-        if let Some(end) = client.append(TOPIC, values).await
+        let values = Vec::from_iter(values.by_ref().take(1 + client.below(30) as usize));
+        let batches = vec![records::encode(&values, 0, Producer::NONE)];
+        if let Some(Reply::Produced { base_offset, .. }) =
+            client.ask(group, Request::Produce(Produce { group, acks: Acks::All, batches })).await
             && client.below(400) == 0
         {
-            let offset = (end - client.below(40) as i64).max(0);
+            let offset = (base_offset - client.below(300) as i64).max(0);
             client.with(|outside| _ = outside.tiered.entry(group).and_modify(|log| log.asked = log.asked.max(offset)));
             client.ask(group, Request::DeleteRecords { group, offset }).await;
         }
@@ -108,12 +116,73 @@ async fn disturb_store(client: &Client) {
         client.with(|outside| {
             outside.store.deliver_late();
             outside.store.is_down = is_down;
+            outside.hosts.values_mut().filter(|_| is_last).for_each(|host| host.lacks_store = false);
         });
         if is_last {
             return;
         }
         client.pause(0, 2_000).await;
     }
+}
+
+/// Deletes objects whose records are on the disks. No node can know of a loss just after its look, so objects that were read stay.
+async fn lose_objects(client: &Client, group: GroupId, folder: &str) {
+    while !client.is_closing() {
+        client.pause(50, 300).await;
+        let unseen = client.with(|outside| {
+            let log = outside.tiered.get(&group).filter(|_| outside.state.cluster_version >= ClusterVersion::V6)?;
+            let is_unseen =
+                |piece: &&Piece| piece.base >= log.local_start && !outside.store.has_shown(piece.base..piece.next);
+            log.list.pieces.iter().find(is_unseen).copied()
+        });
+        if let Some(piece) = unseen
+            && client.fault("objects lost", 50)
+        {
+            client.with(|outside| {
+                outside.store.remove(&format!("{folder}/{}", piece.object));
+                let log = outside.tiered.entry(group).or_default();
+                log.lost.push(piece);
+                log.has_had_losses = true;
+            });
+        }
+    }
+}
+
+/// The cluster turns out to be an old copy: the store has objects that the original has added since.
+async fn meet_the_original(client: &Client, group: GroupId, folder: &str) {
+    let paths = client.with(|outside| {
+        let list = outside.tiered.entry(group).or_default().list.clone();
+        let object = |later| ObjectName {
+            base: list.start,
+            next: list.end(),
+            revision: list.revision + later,
+            ..Default::default()
+        };
+        let paths = [0, 10].map(|later| format!("{folder}/{}", object(later)));
+        paths.iter().for_each(|path| outside.store.insert(path.clone(), Vec::new()));
+        paths
+    });
+    client.acted("old copies of a cluster started");
+    let is_named = |outside: &Outside| outside.state.alerts.values().any(|it| it.alert.summary.contains("old copy"));
+    change_store(client).await;
+    client
+        .eventually(NAMED, |outside| {
+            let deleted = paths.iter().find(|path| !outside.store.contains(path));
+            outside.check(OWN_OBJECTS, deleted.map_or(Ok(()), |path| Err(format!("{path} was the original's"))));
+            (!is_named(outside)).then(|| "no alert says that the cluster is a copy".to_owned())
+        })
+        .await;
+    client.with(|outside| paths.iter().for_each(|path| outside.store.remove(path)));
+    client.eventually(NAMED, |outside| is_named(outside).then(|| "the alert outlasts its cause".to_owned())).await;
+}
+
+/// Gives the store other settings, after which its folders are audited.
+async fn change_store(client: &Client) {
+    let old = client.state().tiers.store.clone().expect("it was set up");
+    let new = TierStore { virtual_host: !old.virtual_host, ..old };
+    let configure = Command::ChangeTiers { change: TierChange::Configure(Box::new(new.clone())) };
+    client.reach(|state| (state.tiers.store.as_ref() != Some(&new)).then(|| configure.clone())).await;
+    client.acted("stores changed");
 }
 
 /// Each revision of the list has added at most one object.
@@ -129,7 +198,7 @@ fn surplus(outside: &Outside, group: GroupId, folder: &str) -> Option<String> {
 }
 
 /// Reads all listed records on some node. It is `None` if that fails for a reason that passes.
-async fn compare(client: &Client, group: GroupId) -> Option<()> {
+pub(super) async fn compare(client: &Client, group: GroupId) -> Option<()> {
     let Reply::Tier(status) = client.ask(group, Request::Tier { group, request: TierRequest::Status }).await? else {
         return None;
     };
@@ -151,6 +220,10 @@ async fn compare(client: &Client, group: GroupId) -> Option<()> {
                 }
                 Err(failure) if failure.code != ErrorCode::Corrupt => return None,
                 Err(_) if offset < log.start => log.start,
+                // The records are on the disks, or have been uploaded again.
+                Err(_) if log.has_had_losses && (offset >= log.local_start || log.list.revision > tier.revision) => {
+                    return None;
+                }
                 wrong => {
                     outside.check(READABLE, Err(format!("offset {offset} reads as {wrong:?}")));
                     return None;

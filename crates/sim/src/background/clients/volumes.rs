@@ -1,22 +1,24 @@
-//! The owner of a replicated volume (`--volumes`). It moves its guest from node to node without stopping the old one, and has
+//! The owner of a replicated volume. It moves its guest from node to node without stopping the old one, and has
 //! the volume grown, copied, restored and converted meanwhile.
 
 mod guest;
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 
-use base::{ClusterVersion, ErrorCode, GroupId};
+use base::{ErrorCode, GroupId};
 use compute::{VolumeChange, VolumeGrant, VolumeRecord};
 use engine::{Reply, Request};
+use futures::future::{Either, select};
 use futures::{FutureExt, TryFutureExt};
 use metadata::{Command, CommandResult, OnceKey};
 use workers::ports::Node;
 
-use self::guest::{Guest, judge};
+use self::guest::Guest;
 use super::Client;
-use crate::check::background::volumes::{SERVED, Value};
+use crate::check::background::volumes::{SERVED, SNAPSHOTS, Value};
 
-const NAME: &str = "database";
+pub const NAME: &str = "database";
 const SNAPSHOT: &str = "earlier";
 
 struct Owner {
@@ -26,9 +28,6 @@ struct Owner {
 }
 
 pub async fn run(client: Client) {
-    if !client.await_version(ClusterVersion::V5).await {
-        return;
-    }
     let mut owner = Owner { client, guests: 0, snapshot: BTreeMap::new() };
     while !owner.client.is_closing() {
         match owner.client.state().volumes.get(NAME).cloned() {
@@ -37,6 +36,18 @@ pub async fn run(client: Client) {
         }
     }
     owner.stop_guests().await;
+}
+
+/// Reads a volume that no guest writes. It is `None` if that fails.
+pub async fn content(client: &Client, group: GroupId) -> Option<BTreeMap<u64, Value>> {
+    let (outside, grant) = (client.0.clone(), VolumeGrant { volume: 0, group, revision: u64::MAX, writes: false });
+    let read = client.on_some_node(move |node| {
+        Guest::attach(outside, node.services.context.clone(), grant).and_then(Guest::content)
+    });
+    match select(pin!(read), pin!(client.pause(10_000, 10_000))).await {
+        Either::Left((content, _)) => content?.ok(),
+        Either::Right(_) => None,
+    }
 }
 
 impl Owner {
@@ -72,23 +83,25 @@ impl Owner {
         self.start_guest(volume).await;
         self.client.pause(50, 2_000).await;
         let Some(node) = self.client.some_member().filter(|_| !self.client.lock().calm) else { return };
-        match (self.client.below(16), volume.snapshots.is_empty()) {
-            (0, _) => drop(self.change(VolumeChange::Grow(volume.size_mib + 1)).await),
-            (1, _) => drop(self.change(VolumeChange::Convert { replicas: self.replicas(), node }).await),
+        match (self.client.below(16), volume.snapshot(SNAPSHOT).is_none()) {
+            (0, _) if self.change(VolumeChange::Grow(volume.size_mib + 1)).await => self.client.acted("volumes grown"),
+            (1, _) if self.change(VolumeChange::Convert { replicas: self.replicas(), node }).await => {
+                self.client.acted("replicas of volumes changed");
+            }
             (2..5, true) => self.take_snapshot().await,
             (2, false) => drop(self.change(VolumeChange::DeleteSnapshot(SNAPSHOT.into())).await),
             (3 | 4, false) => {
                 self.stop_guests().await;
                 if self.change(VolumeChange::Restore(SNAPSHOT.into())).await {
                     self.client.lock().volume.restore(&self.snapshot);
-                    self.client.count("volumes restored");
+                    self.client.acted("volumes restored");
                 }
             }
             (5, _) => {
                 self.stop_guests().await;
                 for node in [node].into_iter().chain(self.client.some_member()) {
                     if self.change(VolumeChange::Convert { replicas: 1, node }).await {
-                        self.client.count("volumes made local or moved");
+                        self.client.acted("volumes made local or moved");
                     }
                 }
             }
@@ -117,14 +130,17 @@ impl Owner {
     where
         F: Future<Output = workers::Result<T>> + Send + 'static,
     {
-        self.client.with(|outside| outside.awaited.insert(SERVED, format!("group {group} cannot be read")));
         loop {
+            let record = self.client.state().partitions.get(&group).cloned();
+            self.client
+                .with(|outside| outside.awaited.insert(SERVED, format!("group {group} cannot be read: {record:?}")));
             let grant = self.grant(group, writes);
             let outside = self.client.0.clone();
             let visit = self
                 .client
                 .on_some_node(move |node| Guest::attach(outside, node.services.context.clone(), grant).and_then(work));
             if let Some(Ok(outcome)) = visit.await {
+                self.client.with(|outside| outside.awaited.remove(SERVED));
                 return outcome;
             }
         }
@@ -138,14 +154,17 @@ impl Owner {
     }
 
     async fn take_snapshot(&mut self) {
-        self.client.lock().volume.begin_snapshot();
+        let since = self.client.lock().volume.moment();
         self.change(VolumeChange::Snapshot(SNAPSHOT.into())).await;
         self.snapshot.clear();
         if let Some(group) = self.volume().and_then(|volume| volume.snapshot(SNAPSHOT)?.group) {
             self.snapshot = self.visit(group, false, Guest::content).await;
-            self.client.count("snapshots compared");
+            self.client.acted("snapshots compared");
         }
-        judge(&self.client, self.client.with(|outside| outside.volume.end_snapshot(&self.snapshot)));
+        self.client.with(|outside| {
+            let verdict = outside.volume.check_copy(since, &self.snapshot);
+            outside.check(SNAPSHOTS, verdict);
+        });
     }
 
     /// Returns whether the change has succeeded.
@@ -163,10 +182,13 @@ impl Owner {
             }
         };
         let pending = |state: &metadata::Metadata| {
-            let volume = state.volumes.get(NAME).filter(|it| it.task.is_some() && !state.volume_is_lost(it))?;
+            let volume = state
+                .volumes
+                .get(NAME)
+                .filter(|it| it.task.as_ref().is_some_and(|it| it.id == task) && !state.volume_is_lost(it))?;
             Some(format!("its task does not end: {volume:?}"))
         };
         client.eventually(SERVED, |outside| pending(&outside.state)).await;
-        self.volume().is_some_and(|volume| volume.succeeded == Some(task))
+        client.with(|outside| outside.volume.succeeded.contains(&task))
     }
 }

@@ -8,6 +8,7 @@ use metadata::{Command, CoordinatorKind, Metadata};
 use stream::topic::RETENTION_MS;
 
 use super::Client;
+use super::backups::RESTORED;
 use crate::background::twins::SparseFile;
 use crate::records::{self, Producer};
 
@@ -58,6 +59,7 @@ async fn commit_offset(client: &Client, offset: i64) {
     let request = Request::Groups { group, request: GroupsRequest::Commit(Commit { member, topics }) };
     if client.ask(group, request).await == Some(Reply::Groups(GroupsReply::Done)) {
         client.lock().backups.group_offset = offset;
+        client.count("offsets of the pipeline");
     }
 }
 
@@ -67,8 +69,8 @@ pub async fn write_volume(client: Client) {
         let state = client.state();
         // A node with volumes cannot leave.
         let departing = client.with(|outside| outside.departing.clone());
-        if let Some(volume) = state.volumes.values().find(|it| departing.contains(&it.node) || state.volume_is_lost(it))
-        {
+        let mut own = state.volumes.values().filter(|it| it.name == VOLUME || it.name.starts_with(RESTORED));
+        if let Some(volume) = own.find(|it| departing.contains(&it.node) || state.volume_is_lost(it)) {
             client.command(Command::ChangeVolume { name: volume.name.clone(), change: VolumeChange::Delete }).await;
         } else if let Some(volume) = state.volumes.get(VOLUME) {
             client.with(|outside| {
@@ -77,6 +79,7 @@ pub async fn write_volume(client: Client) {
                 if let Some(file) = file.filter(|_| volume.succeeded.is_some()) {
                     *file = SparseFile::numbered(number, file.length);
                     outside.backups.volume_writes = number;
+                    outside.counts.push("writes to a local volume");
                 }
             });
         } else if let Some(node) = client.some_member() {

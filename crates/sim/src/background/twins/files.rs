@@ -18,6 +18,28 @@ pub struct Host {
     /// By the id of the volume, and of the snapshot if it is one.
     pub volumes: BTreeMap<(u64, Option<u64>), SparseFile>,
     pub disk_full: bool,
+    pub room: Room,
+    pub lacks_store: bool,
+}
+
+/// What others have left of a host's disk for volumes.
+#[derive(Clone, Copy, Default)]
+pub enum Room {
+    #[default]
+    Plenty,
+    /// Only the part of the reserve that is lent.
+    Reserve,
+    None,
+}
+
+impl Room {
+    pub fn free_bytes(self) -> u64 {
+        match self {
+            Room::Plenty => 1 << 40,
+            Room::Reserve => volume::limits::RESERVE_BYTES - 1,
+            Room::None => volume::limits::RESERVE_BYTES_MIN - 1,
+        }
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -143,6 +165,7 @@ impl Files for HostFiles {
 impl Volumes for HostFiles {
     async fn change(&self, work: VolumeWork) -> Result<()> {
         let id = work.volume.id;
+        let deleted = (work.task.change == VolumeChange::Delete).then(|| (self.node, work.volume.clone()));
         let snapshot_id = move |name: &str| work.volume.snapshot(name).map(|snapshot| snapshot.id);
         let change = move |host: &mut Host| {
             match &work.task.change {
@@ -167,7 +190,9 @@ impl Volumes for HostFiles {
             }
             Ok(())
         };
-        self.disk(change).await
+        self.disk(change).await?;
+        self.outside.lock().deleted_volumes.extend(deleted);
+        Ok(())
     }
 
     async fn format(&self, _: u64, bytes: u64) -> Result<Box<dyn OutgoingFile>> {
@@ -177,7 +202,9 @@ impl Volumes for HostFiles {
     /// Simulated guests do not cooperate.
     async fn set_frozen(&self, _: &VolumeWork, _: bool) {}
 
-    async fn announce_size(&self, _: &VolumeWork, _: u64) {}
+    async fn announce_size(&self, _: &[base::VmId], _: u64, _: u64) -> bool {
+        true
+    }
 
     fn note_progress(&self, _: u64, _: u64, _: u64) {}
 

@@ -33,7 +33,7 @@ impl workers::ports::Gauges for Gauges {
         if self.0.fault("readings failed", 30) {
             return Err(Failure::new(ErrorCode::Internal, "no such file"));
         }
-        let disk_free_bytes = if self.0.lock().balance.is_some() { 1 << 40 } else { 0 };
+        let disk_free_bytes = self.0.lock().host(self.1).room.free_bytes();
         // The world's time tells the checker when a reading was taken.
         Ok(Reading { disk_free_bytes, uptime_ms: self.0.lock().now / crate::time::ms(1), ..Reading::default() })
     }

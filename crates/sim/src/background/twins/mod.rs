@@ -18,7 +18,7 @@ use ports::Core;
 use workers::ports::Ports;
 
 pub use self::erlang::ErlangNodes;
-pub use self::files::{Host, SparseFile};
+pub use self::files::{Host, Room, SparseFile};
 pub use self::secrets::sealed;
 pub use self::store::StoreFiles;
 use super::outside::Shared;
@@ -38,8 +38,8 @@ pub fn ports(process: &Arc<Port>, outside: &Shared) -> Ports {
         guests: Arc::new(guests::Guests(outside.clone())),
         receivers: Arc::new(receivers::Receivers(outside.clone())),
         secrets: Arc::new(secrets::Secrets(process.clone())),
-        sources: Arc::new(source::Source(outside.clone())),
-        stores: Arc::new(store::Bucket(outside.clone())),
+        sources: Arc::new(source::Source::new(outside.clone())),
+        stores: Arc::new(store::Bucket(outside.clone(), process.me())),
         volumes: host,
     }
 }

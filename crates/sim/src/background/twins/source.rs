@@ -1,6 +1,6 @@
 //! The source of a link: a model of Kafka's logs, behind a network that loses and delays answers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -8,6 +8,7 @@ use auth::acl::Acl;
 use base::{TopicId, Wall};
 use bytes::Bytes;
 use metadata::links::LinkSpec;
+use parking_lot::Mutex;
 use stream::mirror::source::{
     EpochEnd, Fetched, Position, SourceCluster, SourceError, SourceGroup, SourcePartition, SourceResult, SourceSetting,
     SourceTopic,
@@ -18,20 +19,31 @@ use crate::background::outside::Shared;
 
 pub const TOPIC: &str = "linked";
 pub const GROUP: &str = "linked-readers";
+pub const QUEUE: &str = "linked-workers";
+const QUEUE_SETTING: (&str, &str) = ("share.delivery.count.limit", "7");
 const TOPIC_ID: TopicId = TopicId([67; 16]);
 
 #[derive(Default)]
 pub struct Kafka {
     pub logs: Vec<Log>,
     pub has_members: bool,
+    pub restarts: u64,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Log {
     pub start: i64,
     pub end: i64,
     /// The group has committed this offset.
     pub position: i64,
+    /// The share group has finished the records below this offset.
+    pub queue_start: i64,
+    /// The link had the topic when this partition was added.
+    pub is_followed_from_birth: bool,
+    /// How often it has gone back to a snapshot. Its records differ by that.
+    pub history: u64,
+    /// Compaction has removed these offsets.
+    pub compacted: BTreeSet<i64>,
     /// These are all records that were ever committed, but not those lost in a truncation.
     pub committed: BTreeMap<i64, Bytes>,
     /// Each is under its last offset.
@@ -67,7 +79,8 @@ impl Log {
     /// With a producer, the records are part of its transaction.
     pub fn write(&mut self, count: i64, producer: Option<i64>) {
         let values = BTreeMap::from_iter(
-            (self.end..self.end + count).map(|offset| (offset, Bytes::from(format!("{offset}@{}", self.epoch())))),
+            (self.end..self.end + count)
+                .map(|offset| (offset, Bytes::from(format!("{offset}@{}.{}", self.epoch(), self.history)))),
         );
         let records =
             Vec::from_iter(values.values().map(|value| Record { value: Some(value.clone()), ..Record::default() }));
@@ -95,7 +108,8 @@ impl Log {
     pub fn compact(&mut self, back: usize) {
         let found = self.batches.range(..self.stable()).rev().nth(1 + back);
         if let Some((&last, _)) = found.filter(|(_, batch)| BatchHeader::read(batch).is_ok_and(|it| !it.is_control())) {
-            self.batches.remove(&last);
+            let header = self.batches.remove(&last).and_then(|batch| BatchHeader::read(&batch).ok());
+            self.compacted.extend(header.into_iter().flat_map(|header| header.base_offset..=last));
         }
     }
 
@@ -139,15 +153,20 @@ impl Kafka {
     }
 }
 
-pub struct Source(pub Shared);
+/// The second field has the restarts that the last fetch from each broker has met.
+pub struct Source(Shared, Mutex<BTreeMap<i32, u64>>);
 
 impl workers::ports::Sources for Source {
     fn open(&self, _: &LinkSpec) -> Arc<dyn workers::ports::Source> {
-        Arc::new(Source(self.0.clone()))
+        Arc::new(Source::new(self.0.clone()))
     }
 }
 
 impl Source {
+    pub fn new(outside: Shared) -> Source {
+        Source(outside, Mutex::default())
+    }
+
     async fn ask<T>(&self, read: impl FnOnce(&Kafka) -> T) -> SourceResult<T> {
         self.0.pause(0, 10).await;
         let answer = self.0.with(|outside| read(&outside.source));
@@ -179,22 +198,27 @@ impl workers::ports::Source for Source {
     }
 
     async fn groups(&self) -> Vec<SourceResult<Vec<SourceGroup>>> {
-        vec![
-            self.ask(|kafka| {
-                vec![SourceGroup { name: GROUP.into(), coordinator: Some(0), has_members: kafka.has_members }]
-            })
-            .await,
-        ]
+        let group = |kafka: &Kafka, name: &str| SourceGroup {
+            name: name.into(),
+            coordinator: Some(0),
+            has_members: kafka.has_members,
+            is_share_group: name == QUEUE,
+        };
+        vec![self.ask(|kafka| vec![group(kafka, GROUP), group(kafka, QUEUE)]).await]
     }
 
-    async fn positions(&self, _: &SourceGroup, _: bool) -> SourceResult<Vec<Position>> {
+    async fn positions(&self, group: &SourceGroup, _: bool) -> SourceResult<Vec<Position>> {
         let position = |(log, partition): (&Log, i32)| Position {
             topic: TOPIC.into(),
             partition,
-            offset: log.position,
+            offset: if group.is_share_group { log.queue_start } else { log.position },
             metadata: String::new(),
         };
         self.ask(|kafka| kafka.logs.iter().zip(0..).map(position).collect()).await
+    }
+
+    async fn group_settings(&self, _: &SourceGroup) -> SourceResult<BTreeMap<String, String>> {
+        self.ask(|_| [(QUEUE_SETTING.0.into(), QUEUE_SETTING.1.into())].into()).await
     }
 
     async fn acls(&self) -> SourceResult<Option<Vec<SourceResult<Acl>>>> {
@@ -205,9 +229,12 @@ impl workers::ports::Source for Source {
         self.0.pause(0, 150).await;
         let bytes_max = 200 + self.0.below(2_000) as usize;
         self.ask(|kafka| {
-            wanted.iter().map(|(partition, offset)| Ok(kafka.log(partition)?.fetch(*offset, bytes_max))).collect()
+            if self.1.lock().insert(wanted[0].0.leader, kafka.restarts).is_some_and(|known| known != kafka.restarts) {
+                return Err(SourceError("the connection has broken".into()));
+            }
+            Ok(wanted.iter().map(|(partition, offset)| Ok(kafka.log(partition)?.fetch(*offset, bytes_max))).collect())
         })
-        .await
+        .await?
     }
 
     async fn ends(&self, partitions: &[SourcePartition]) -> SourceResult<Vec<SourceResult<i64>>> {

@@ -1,7 +1,8 @@
-//! A bucket that all nodes reach. Its requests fail before or after they take effect, it fills up, and its chunks rot.
+//! A bucket. Its requests fail before or after they take effect, it fills up, and its chunks rot.
 
 use std::collections::BTreeMap;
 use std::future::ready;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, TryFutureExt};
+use stream::tier::ObjectName;
 
 use crate::background::outside::Shared;
 
@@ -24,11 +26,26 @@ pub struct StoreFiles {
     pub is_down: bool,
     /// These uploads have failed for their senders, and are still on their way.
     late: Vec<(String, Vec<u8>)>,
+    /// Somebody has read a part of these objects of tiers.
+    seen: Vec<ObjectName>,
 }
 
 impl StoreFiles {
     pub fn insert(&mut self, path: String, data: Vec<u8>) {
         self.files.insert(path, StoredFile { data: data.into(), modified_ms: 0 });
+    }
+
+    pub fn remove(&mut self, path: &str) {
+        self.files.remove(path);
+    }
+
+    pub fn contains(&self, path: &str) -> bool {
+        self.files.contains_key(path)
+    }
+
+    /// Whether somebody has read an object with some of these offsets.
+    pub fn has_shown(&self, offsets: Range<i64>) -> bool {
+        self.seen.iter().rev().any(|object| object.base < offsets.end && offsets.start < object.next)
     }
 
     pub fn deliver_late(&mut self) {
@@ -53,7 +70,7 @@ struct StoredFile {
 }
 
 #[derive(Clone)]
-pub struct Bucket(pub Shared);
+pub struct Bucket(pub Shared, pub base::NodeId);
 
 #[async_trait]
 impl workers::ports::Stores for Bucket {
@@ -91,13 +108,22 @@ impl Bucket {
 
 impl Backend for Bucket {
     fn get<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Bytes>>> {
-        self.request("read from", move |store, _| store.files.get(path).map(|file| file.data.clone())).boxed()
+        // Without this file, a node takes the store of tiers for an empty mount point.
+        let is_hidden = path == "muster-tiers.json" && self.0.lock().host(self.1).lacks_store;
+        let get =
+            move |store: &mut StoreFiles, _| store.files.get(path).filter(|_| !is_hidden).map(|file| file.data.clone());
+        self.request("read from", get).boxed()
     }
 
-    fn get_range<'a>(&'a self, path: &'a str, range: std::ops::Range<u64>) -> BoxFuture<'a, Result<Option<Bytes>>> {
+    fn get_range<'a>(&'a self, path: &'a str, range: Range<u64>) -> BoxFuture<'a, Result<Option<Bytes>>> {
         let part =
             move |file: &StoredFile| file.data.slice(range.start as usize..file.data.len().min(range.end as usize));
-        self.request("read from", move |store, _| store.files.get(path).map(part)).boxed()
+        let read = move |store: &mut StoreFiles, _| {
+            let object = path.rsplit('/').next().and_then(ObjectName::parse);
+            store.seen.extend(object.filter(|object| store.seen.last() != Some(object)));
+            store.files.get(path).map(part)
+        };
+        self.request("read from", read).boxed()
     }
 
     fn put<'a>(&'a self, path: &'a str, bytes: Vec<u8>) -> BoxFuture<'a, Result<()>> {

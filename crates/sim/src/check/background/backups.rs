@@ -8,6 +8,7 @@ use base::{GroupId, Wall};
 use metadata::TopicRecord;
 use stream::Update;
 
+use super::volumes::Moment;
 use crate::applications::batches::{self, Content};
 
 pub const EQUAL: &str = "a restore equals what was committed when its backup began";
@@ -28,6 +29,7 @@ struct Promise {
     ends: BTreeMap<GroupId, i64>,
     group_offset: i64,
     volume_writes: u64,
+    replicated_volume: Moment,
 }
 
 #[derive(Default)]
@@ -48,7 +50,7 @@ struct Record {
 impl Backups {
     pub fn published(&mut self, group: GroupId, update: &Update) {
         let log = self.logs.entry(group).or_default();
-        log.start = log.start.max(update.log_start_offset);
+        log.start = log.start.max(update.tier.as_ref().map_or(update.log_start_offset, |tier| tier.start));
         for committed in &update.committed {
             // Restored compacted topics cannot be read, and are not compared. In any other topic, the records count as missing.
             let Ok(batch) = batches::decode(&committed.data) else { continue };
@@ -84,14 +86,23 @@ impl Backups {
         }
     }
 
-    pub fn began(&mut self, at: Wall) {
+    pub fn began(&mut self, at: Wall, replicated_volume: Moment) {
         let ends = self.logs.iter().map(|(group, log)| (*group, log.end)).collect();
-        let promise = Promise { ends, group_offset: self.group_offset, volume_writes: self.volume_writes };
+        let promise =
+            Promise { ends, group_offset: self.group_offset, volume_writes: self.volume_writes, replicated_volume };
         self.promises.entry(at.0).or_insert(promise);
     }
 
     fn promise(&self, created_ms: i64) -> Result<&Promise, String> {
         self.promises.get(&created_ms).ok_or_else(|| format!("a backup is dated {created_ms}, when none began"))
+    }
+
+    /// The state of the replicated volume when a backup began.
+    ///
+    /// # Errors
+    /// If none began then.
+    pub fn volume_at(&self, created_ms: i64) -> Result<Moment, String> {
+        Ok(self.promise(created_ms)?.replicated_volume)
     }
 
     /// Compares a restored topic with its original. `copies` has seen the cluster with the restored topic.

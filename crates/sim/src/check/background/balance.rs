@@ -33,7 +33,12 @@ impl Balance {
             return Ok(false);
         };
         self.last_move = now;
-        if old.assignment.is_some() || crowds(after, &wanted.to) > crowds(after, &old.nodes()) {
+        let is_tiered = before.topics.get(&old.topic).is_some_and(metadata::TopicRecord::is_tiered);
+        let lacks_store = |node| is_tiered && before.conditions.get(&node).is_some_and(|it| it.lacks_store);
+        if old.assignment.is_some()
+            || wanted.arrivals().any(lacks_store)
+            || crowds(after, &wanted.to) > crowds(after, &old.nodes())
+        {
             return Err(format!("{wanted:?} moves {old:?}"));
         }
         Ok(true)

@@ -2,7 +2,7 @@
 //!
 //! Guests are numbered as they attach. Each has at most one request for a block under way, but replaced ones keep trying.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use volume::limits::BLOCK_BYTES;
@@ -13,6 +13,10 @@ pub const EQUAL: &str = "the replicas of a volume are equal";
 pub const SOUND: &str = "damaged blocks are never served";
 pub const SNAPSHOTS: &str = "a snapshot is its volume at one moment";
 pub const SERVED: &str = "volumes answer, and their tasks end";
+pub const ROOM: &str = "replicas of volumes lie where there is room";
+pub const SOUND_ONES_STAY: &str = "a sound replica goes only after those that are not";
+pub const CLEANABLE: &str = "a new guest can write a little to a volume that has filled its hosts";
+pub const WRITTEN_OUT: &str = "replicas outlast the guests that shut down with them";
 
 pub type Verdict<T = ()> = Result<T, (&'static str, String)>;
 
@@ -55,13 +59,19 @@ fn may_hold(blocks: &Blocks, block: u64, value: Value) -> bool {
         .map_or(value == Value::default(), |it| it.settled == value || it.open.values().any(|open| *open == value))
 }
 
+/// A place in the history of the volume.
+#[derive(Clone, Copy)]
+pub struct Moment(usize);
+
 #[derive(Default)]
 pub struct Volume {
     blocks: Blocks,
     /// The newest guest whose attachment was answered.
     attached: u64,
-    /// All states since a snapshot was asked for.
+    /// The state after each write that was begun, and after each restore.
     moments: Vec<Blocks>,
+    /// The tasks that have succeeded. A record has only its last one, which may be a backup's.
+    pub succeeded: BTreeSet<u64>,
 }
 
 impl Volume {
@@ -74,9 +84,7 @@ impl Volume {
         for block in blocks.filter(|_| guest == self.attached) {
             self.blocks.entry(block).or_default().open.insert(guest, value);
         }
-        if !self.moments.is_empty() {
-            self.moments.push(self.blocks.clone());
-        }
+        self.moments.push(self.blocks.clone());
         guest == self.attached
     }
 
@@ -104,23 +112,21 @@ impl Volume {
         Ok(())
     }
 
-    pub fn begin_snapshot(&mut self) {
-        self.moments = vec![self.blocks.clone()];
+    pub fn moment(&mut self) -> Moment {
+        self.moments.push(self.blocks.clone());
+        Moment(self.moments.len() - 1)
     }
 
     /// # Errors
-    /// The volume has not had this content since [`Volume::begin_snapshot`].
-    pub fn end_snapshot(&mut self, content: &BTreeMap<u64, Value>) -> Verdict {
+    /// The volume has not had this content since that moment.
+    pub fn check_copy(&self, since: Moment, content: &BTreeMap<u64, Value>) -> Result<(), String> {
         let fits = |moment: &Blocks| content.iter().all(|(block, value)| may_hold(moment, *block, *value));
-        if std::mem::take(&mut self.moments).iter().any(fits) {
-            Ok(())
-        } else {
-            Err((SNAPSHOTS, format!("it holds {content:?}")))
-        }
+        if self.moments[since.0..].iter().any(fits) { Ok(()) } else { Err(format!("a copy holds {content:?}")) }
     }
 
     pub fn restore(&mut self, content: &BTreeMap<u64, Value>) {
         self.blocks =
             content.iter().map(|(block, value)| (*block, Block { settled: *value, open: BTreeMap::new() })).collect();
+        self.moments.push(self.blocks.clone());
     }
 }

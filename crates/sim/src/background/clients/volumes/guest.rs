@@ -25,7 +25,7 @@ pub struct Guest {
     areas: Vec<u64>,
 }
 
-pub fn judge<T>(outside: &Shared, verdict: Verdict<T>) -> Option<T> {
+fn judge<T>(outside: &Shared, verdict: Verdict<T>) -> Option<T> {
     verdict.map_err(|(invariant, detail)| outside.lock().check(invariant, Err(detail))).ok()
 }
 

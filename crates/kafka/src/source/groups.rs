@@ -1,0 +1,120 @@
+//! Reads the source's consumer groups and share groups.
+
+use std::collections::BTreeMap;
+
+use futures::future::join_all;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use kafka_protocol::messages::{
+    DescribeConfigsRequest, DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, GroupId, ListGroupsRequest,
+    OffsetFetchRequest,
+};
+use stream::mirror::source::{Position, SourceGroup, SourceResult};
+
+use super::{Client, check};
+
+const GROUP_RESOURCE: i8 = 32;
+const SET_FOR_GROUP: i8 = 8;
+
+impl Client {
+    /// The groups of each broker that the last [`Client::describe`] has listed.
+    pub async fn groups(&self) -> Vec<SourceResult<Vec<SourceGroup>>> {
+        let brokers = Vec::from_iter(self.brokers.lock().keys().copied());
+        join_all(brokers.into_iter().map(|broker| self.groups_of(broker))).await
+    }
+
+    async fn groups_of(&self, coordinator: i32) -> SourceResult<Vec<SourceGroup>> {
+        let response = self.ask(coordinator, &ListGroupsRequest::default(), 4).await?;
+        check(response.error_code)?;
+        let groups = response.groups.into_iter().map(|group| SourceGroup {
+            name: group.group_id.to_string(),
+            coordinator: Some(coordinator),
+            has_members: !matches!(group.group_state.as_str(), "Empty" | "Dead"),
+            is_share_group: group.protocol_type.as_str() == "share",
+        });
+        Ok(groups.collect())
+    }
+
+    async fn coordinator(&self, group: &SourceGroup) -> SourceResult<i32> {
+        if let Some(coordinator) = group.coordinator {
+            return Ok(coordinator);
+        }
+        let found = self.ask_any(&FindCoordinatorRequest::default().with_key(group.name.clone().into()), 2).await?;
+        check(found.error_code)?;
+        Ok(found.node_id.0)
+    }
+
+    /// # Errors
+    /// If the coordinator does not answer, or if `stable` is set and a transaction is about to change a position.
+    pub async fn positions(&self, group: &SourceGroup, stable: bool) -> SourceResult<Vec<Position>> {
+        let (coordinator, id) = (self.coordinator(group).await?, GroupId(group.name.clone().into()));
+        let mut positions = match group.is_share_group {
+            true => self.start_offsets(coordinator, id).await?,
+            false => self.committed_offsets(coordinator, id, stable).await?,
+        };
+        positions.retain(|position| position.offset >= 0);
+        Ok(positions)
+    }
+
+    async fn committed_offsets(&self, coordinator: i32, id: GroupId, stable: bool) -> SourceResult<Vec<Position>> {
+        let request = OffsetFetchRequest::default().with_group_id(id).with_topics(None).with_require_stable(stable);
+        let response = self.ask(coordinator, &request, 7).await?;
+        check(response.error_code)?;
+        let mut positions = Vec::new();
+        for topic in response.topics {
+            for partition in topic.partitions {
+                check(partition.error_code)?;
+                positions.push(Position {
+                    topic: topic.name.to_string(),
+                    partition: partition.partition_index,
+                    offset: partition.committed_offset,
+                    metadata: partition.metadata.unwrap_or_default().to_string(),
+                });
+            }
+        }
+        Ok(positions)
+    }
+
+    async fn start_offsets(&self, coordinator: i32, id: GroupId) -> SourceResult<Vec<Position>> {
+        let group = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(id).with_topics(None);
+        let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
+        let mut positions = Vec::new();
+        for group in self.ask(coordinator, &request, 0).await?.groups {
+            check(group.error_code)?;
+            for topic in group.topics {
+                for partition in topic.partitions {
+                    check(partition.error_code)?;
+                    positions.push(Position {
+                        topic: topic.topic_name.to_string(),
+                        partition: partition.partition_index,
+                        offset: partition.start_offset,
+                        metadata: String::new(),
+                    });
+                }
+            }
+        }
+        Ok(positions)
+    }
+
+    /// The settings that a group has of its own. There are none if the user may not see them.
+    ///
+    /// # Errors
+    /// If no broker answers.
+    pub async fn group_settings(&self, group: &SourceGroup) -> SourceResult<BTreeMap<String, String>> {
+        let resource = DescribeConfigsResource::default()
+            .with_resource_type(GROUP_RESOURCE)
+            .with_resource_name(group.name.clone().into())
+            .with_configuration_keys(None);
+        let response = self.ask_any(&DescribeConfigsRequest::default().with_resources(vec![resource]), 2).await?;
+        let mut settings = BTreeMap::new();
+        for result in response.results {
+            if result.error_code != ResponseError::GroupAuthorizationFailed.code() {
+                check(result.error_code)?;
+            }
+            let own = result.configs.into_iter().filter(|setting| setting.config_source == SET_FOR_GROUP);
+            settings.extend(own.filter_map(|setting| Some((setting.name.to_string(), setting.value?.to_string()))));
+        }
+        Ok(settings)
+    }
+}

@@ -1,0 +1,258 @@
+//! Others fill and free the disks of hosts, and an operator lives with it. Once all other users are done, the operator checks what
+//! replicated volumes do on such hosts.
+
+use base::{GroupId, NodeId};
+use compute::{Disks, VmOptions, VmPhase, VmSpec, VolumeChange, VolumeGrant, VolumeMount};
+use engine::{Reply, Request, Target};
+use futures::FutureExt;
+use futures::channel::oneshot;
+use futures::future::join_all;
+use metadata::{Command, Metadata, PartitionRecord};
+use ports::Core;
+use rpc::Clock;
+use volume::Trouble;
+use volume::limits::BLOCK_BYTES;
+use workers::VolumeClient;
+use workers::ports::Node;
+
+use super::{Client, running_members};
+use crate::Workload;
+use crate::background::twins::Room;
+use crate::check::background::volumes::{CLEANABLE, ROOM, SOUND_ONES_STAY, WRITTEN_OUT};
+use crate::time::{Nanos, ms};
+
+const NAME: &str = "crowded";
+/// A host's shutdown ends a moment after its guest.
+const SLACK: Nanos = ms(100);
+
+pub async fn run(client: Client) {
+    while !client.lock().calm {
+        let room = [Room::Reserve, Room::None][client.below(2) as usize];
+        let filled = client.some_member().filter(|_| client.fault("disks filled by others", 500));
+        fill(&client, filled, room);
+        for _ in 0..client.below(80) {
+            if !client.lock().calm {
+                client.pause(50, 50).await;
+            }
+        }
+        fill(&client, filled, Room::Plenty);
+    }
+    while !client.with(|outside| outside.closing && outside.unfinished.iter().eq([&Workload::Crowding])) {
+        client.pause(100, 100).await;
+    }
+    let nodes = client.with(|outside| running_members(outside));
+    // A node that has stopped for good is still a member, and keeps its replicas.
+    if nodes.len() < 2 || nodes.len() < client.state().nodes.len() {
+        return;
+    }
+    let mut operator = Operator { client: &client, nodes, writers: 0 };
+    operator.avoid_a_full_node().await;
+    let replicas = operator.nodes.len().min(3);
+    let group = operator.create(replicas).await;
+    operator.clean_up_on_full_hosts(group).await;
+    if operator.nodes.len() > replicas {
+        operator.leave_a_full_node(group).await;
+    }
+    if replicas == 3 {
+        operator.reduce_beside_a_full_replica(group).await;
+    }
+    operator.shut_down_together(group).await;
+    operator.delete().await;
+    client.count("volumes on full hosts judged");
+}
+
+fn fill(client: &Client, nodes: impl IntoIterator<Item = NodeId>, room: Room) {
+    client.with(|outside| nodes.into_iter().for_each(|node| outside.host(node).room = room));
+}
+
+fn record(state: &Metadata, group: GroupId) -> PartitionRecord {
+    state.partitions[&group].clone()
+}
+
+struct Operator<'a> {
+    client: &'a Client,
+    nodes: Vec<NodeId>,
+    writers: u64,
+}
+
+impl Operator<'_> {
+    async fn create(&self, replicas: usize) -> GroupId {
+        let change =
+            VolumeChange::Create { node: self.nodes[0], size_mib: 16, owner: None, replicas: Some(replicas as u8) };
+        let create = Command::ChangeVolume { name: NAME.into(), change };
+        self.client.reach(|state| (!state.volumes.contains_key(NAME)).then(|| create.clone())).await;
+        let group = |state: &Metadata| state.volumes[NAME].group();
+        let missing = |state: &Metadata| group(state).is_none().then(|| format!("{:?}", state.volumes[NAME]));
+        self.client.eventually(ROOM, |outside| missing(&outside.state)).await;
+        group(&self.client.state()).expect("it was awaited")
+    }
+
+    async fn delete(&self) {
+        let delete = Command::ChangeVolume { name: NAME.into(), change: VolumeChange::Delete };
+        self.client.reach(|state| state.volumes.get(NAME).filter(|it| it.task.is_none()).map(|_| delete.clone())).await;
+        let left = |state: &Metadata| state.volumes.get(NAME).map(|volume| format!("{volume:?} is not deleted"));
+        self.client.eventually(ROOM, |outside| left(&outside.state)).await;
+    }
+
+    /// A new guest writes a block that no earlier one has, and reads it back if `reads`.
+    async fn write(&mut self, group: GroupId, reads: bool) {
+        self.writers += 1;
+        let (grant, block) = (VolumeGrant { volume: 0, group, revision: self.writers, writes: true }, self.writers);
+        let attempt = || {
+            self.client.on_some_node(move |node| async move {
+                let (volume, _) = VolumeClient::attach(&node.services.context, grant, 0).await?;
+                volume.write(block..block + 1, vec![1; BLOCK_BYTES as usize].into()).await?;
+                if reads { volume.read(block..block + 1).await.map(drop) } else { Ok(()) }
+            })
+        };
+        while !matches!(attempt().await, Some(Ok(()))) {
+            self.client.pause(20, 50).await;
+        }
+    }
+
+    async fn await_settled(
+        &self,
+        group: GroupId,
+        invariant: &'static str,
+        is_right: impl Fn(&PartitionRecord) -> bool,
+    ) {
+        let unsettled = |state: &Metadata| {
+            let record = record(state, group);
+            let is_settled = record.replicas.iter().all(|it| it.voter && !it.retired) && is_right(&record);
+            (!is_settled).then(|| format!("{record:?} with {:?}", state.conditions))
+        };
+        self.client.eventually(invariant, |outside| unsettled(&outside.state)).await;
+    }
+
+    async fn free(&self, nodes: Vec<NodeId>) {
+        fill(self.client, nodes, Room::Plenty);
+        let is_full = |it: &&metadata::NodeCondition| it.room_mib == Some(0) || !it.full_replicas.is_empty();
+        let full =
+            |state: &Metadata| state.conditions.values().find(is_full).map(|it| format!("a node stays at {it:?}"));
+        self.client.eventually(ROOM, |outside| full(&outside.state)).await;
+    }
+
+    async fn avoid_a_full_node(&self) {
+        let Some(&full) =
+            self.nodes.get(self.client.below(self.nodes.len() as u64) as usize).filter(|_| self.nodes.len() > 2)
+        else {
+            return;
+        };
+        fill(self.client, [full], Room::None);
+        let group = self.create((self.nodes.len() - 1).min(3)).await;
+        let record = record(&self.client.state(), group);
+        let verdict =
+            record.replica_on(full).map_or(Ok(()), |_| Err(format!("node {full} is full, and gets {record:?}")));
+        self.client.with(|outside| outside.check(ROOM, verdict));
+        self.delete().await;
+        self.free(vec![full]).await;
+    }
+
+    async fn clean_up_on_full_hosts(&mut self, group: GroupId) {
+        fill(self.client, self.nodes.clone(), Room::Reserve);
+        self.client.with(|outside| outside.awaited.insert(CLEANABLE, "a new guest cannot write".into()));
+        self.write(group, true).await;
+        self.client.with(|outside| outside.awaited.remove(CLEANABLE));
+        self.free(self.nodes.clone()).await;
+    }
+
+    async fn leave_a_full_node(&mut self, group: GroupId) {
+        let holders = record(&self.client.state(), group).nodes();
+        let full = holders[self.client.below(holders.len() as u64) as usize];
+        fill(self.client, [full], Room::None);
+        self.write(group, false).await;
+        self.await_settled(group, ROOM, |it| it.replica_on(full).is_none() && it.replicas.len() == holders.len()).await;
+        self.free(vec![full]).await;
+    }
+
+    async fn reduce_beside_a_full_replica(&mut self, group: GroupId) {
+        let mut replicas = record(&self.client.state(), group).replicas;
+        replicas.sort_by_key(|it| it.replica);
+        let full = replicas.remove(0).node;
+        fill(self.client, [full], Room::None);
+        self.write(group, false).await;
+        while record(&self.client.state(), group).replica_on(full).is_some() && !self.is_full(full, group).await {
+            self.client.pause(3, 3).await;
+        }
+        let reduce =
+            Command::ChangeVolume { name: NAME.into(), change: VolumeChange::Convert { replicas: 2, node: full } };
+        self.client.reach(|state| (state.volumes[NAME].next_replicas() != 2).then(|| reduce.clone())).await;
+        self.client.with(|outside| outside.awaited.insert(SOUND_ONES_STAY, format!("node {full} keeps its replica")));
+        let stays = |node| record(&self.client.state(), group).replica_on(node).is_some_and(|it| !it.retired);
+        while stays(full) {
+            let lost = replicas.iter().find(|sound| !stays(sound.node));
+            let verdict = lost.map_or(Ok(()), |it| Err(format!("{it:?} goes before the full one on node {full}")));
+            self.client.with(|outside| outside.check(SOUND_ONES_STAY, verdict));
+            self.client.pause(3, 3).await;
+        }
+        self.await_settled(group, SOUND_ONES_STAY, |it| it.replicas.len() == 2).await;
+        self.free(vec![full]).await;
+    }
+
+    async fn is_full(&self, node: NodeId, group: GroupId) -> bool {
+        let port = self.client.lock().processes[&node].port.clone();
+        let status = port.request(Target::Here, port.now().mono.plus(base::Millis(1_000)), Request::Status).await;
+        let is_full = |(view, status): (&engine::GroupView, &volume::Status)| {
+            view.group == group && status.trouble == Some(Trouble::Full)
+        };
+        matches!(status, Ok(Reply::Status(status)) if status.volumes().any(is_full))
+    }
+
+    /// All processes go through their shutdown, but stay. A majority of the replicas must not have ended it before the guest.
+    async fn shut_down_together(&self, group: GroupId) {
+        let client = self.client;
+        let create = Command::CreateVm { name: NAME.into(), spec: spec(&client.state()) };
+        client.reach(|state| state.vm(NAME).is_none().then(|| create.clone())).await;
+        let host =
+            |state: &Metadata| state.vm(NAME).filter(|vm| vm.phase == VmPhase::Running)?.assignment.map(|it| it.node);
+        client
+            .eventually(WRITTEN_OUT, |outside| host(&outside.state).is_none().then(|| "its VM does not run".into()))
+            .await;
+        // All nodes learn of it.
+        client.pause(500, 500).await;
+        let host = host(&client.state());
+        let stop = |node: NodeId| async move {
+            client.pause(0, 1_000).await;
+            let (process, outside) = (client.lock().processes[&node].clone(), client.0.clone());
+            let (ended, end) = oneshot::channel::<()>();
+            let guests = async move { outside.pause(0, if Some(node) == host { 8_000 } else { 0 }).await };
+            process.port.clone().spawn(async move { process.shutdown.run(guests).map(|()| drop(ended)).await }.boxed());
+            let _ = end.await;
+            (node, client.lock().now)
+        };
+        let ends = std::collections::BTreeMap::from_iter(join_all(self.nodes.iter().copied().map(stop)).await);
+        let holders = record(&client.state(), group).nodes();
+        let outlasting =
+            holders.iter().filter(|node| host.is_none_or(|host| ends[*node] + SLACK >= ends[&host])).count();
+        let verdict =
+            (2 * outlasting > holders.len()).then_some(()).ok_or(format!("{holders:?} serve {host:?}: {ends:?}"));
+        client.with(|outside| outside.check(WRITTEN_OUT, verdict));
+        let delete = Command::DeleteVm { name: NAME.into() };
+        client
+            .reach(|state| {
+                state.vm(NAME).filter(|vm| vm.desired != compute::VmDesired::Deleted).map(|_| delete.clone())
+            })
+            .await;
+        client
+            .eventually(WRITTEN_OUT, |outside| outside.state.vm(NAME).map(|vm| format!("{vm:?} is not deleted")))
+            .await;
+    }
+}
+
+fn spec(state: &Metadata) -> VmSpec {
+    let mount = VolumeMount {
+        name: NAME.into(),
+        id: state.volumes[NAME].id,
+        path: "/data".into(),
+        read_only: false,
+        nocopy: None,
+    };
+    let options = VmOptions { disks: Disks { volumes: vec![mount], ..Disks::default() }, ..VmOptions::default() };
+    VmSpec {
+        cpus: 1,
+        memory_mib: base::limits::VM_MEMORY_MIB_MIN,
+        image: "minimal".into(),
+        node: None,
+        options: Some(Box::new(options)),
+    }
+}
