@@ -27,6 +27,7 @@ mod snapshot;
 mod starved;
 mod steady;
 mod storage;
+mod together;
 
 use std::process::ExitCode;
 use std::time::Instant;
@@ -38,7 +39,7 @@ use options::Options;
 
 type Scenario = fn(&Options, &mut Figures);
 
-const SCENARIOS: [(&str, &str, Scenario); 15] = [
+const SCENARIOS: [(&str, &str, Scenario); 16] = [
     ("cold", "three nodes form a cluster, over and over", cold::run),
     ("steady", "saturating load, and no election", steady::run),
     ("kills", "kill -9 of the leader under load", kills::run),
@@ -54,6 +55,7 @@ const SCENARIOS: [(&str, &str, Scenario); 15] = [
     ("large", "10 GiB in one partition, and starts after kill -9", storage::large),
     ("wide", "records in very many partitions of one node, until they expire", storage::wide),
     ("busy", "the memory of a node with 1,000 partitions at full speed", busy::memory),
+    ("together", "volumes, tiers, a queue, a job, a link and backups, with an operator and kills", together::run),
 ];
 
 fn main() -> ExitCode {

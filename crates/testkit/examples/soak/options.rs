@@ -24,6 +24,8 @@ pub struct Options {
     /// How long each state of rest is measured.
     pub rest: Duration,
     pub burners: usize,
+    pub actions: usize,
+    pub seed: u64,
     pub vms: bool,
 }
 
@@ -43,6 +45,8 @@ impl Options {
             starve_minutes: 5.0,
             rest: Duration::from_secs(30),
             burners: 0,
+            actions: 44,
+            seed: 1,
             vms: true,
         };
         let mut arguments = arguments;
@@ -63,6 +67,8 @@ impl Options {
                 "--starve-minutes" => options.starve_minutes = number(&argument, arguments.next())?,
                 "--rest-seconds" => options.rest = Duration::from_secs(number(&argument, arguments.next())?),
                 "--burners" => options.burners = number(&argument, arguments.next())?,
+                "--actions" => options.actions = number(&argument, arguments.next())?,
+                "--seed" => options.seed = number(&argument, arguments.next())?,
                 "--no-vms" => options.vms = false,
                 name if known.iter().any(|(known, _)| *known == name) => options.scenarios.push(argument),
                 other => bail!("{other} is no scenario and no option; --help lists them"),
@@ -99,6 +105,8 @@ fn help(options: &Options, known: &[(&str, &str)]) {
         ("--starve-minutes", options.starve_minutes, "without a core to spare (starved)"),
         ("--rest-seconds", options.rest.as_secs_f64(), "that each state of rest is measured (idle, groups, snapshot)"),
         ("--burners", options.burners as f64, "processes that only take CPU time (starved)"),
+        ("--actions", options.actions as f64, "of the operator, and failures; each eleven have every kind (together)"),
+        ("--seed", options.seed as f64, "from which those are drawn (together)"),
     ] {
         println!("  {option:16} {default:5} {says}");
     }

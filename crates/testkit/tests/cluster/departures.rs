@@ -389,3 +389,18 @@ fn wait_made_anew(by: &Node, lost: &str) -> anyhow::Result<String> {
         Ok(status["meta"]["leader"].as_str().context("nobody leads __meta")?.to_owned())
     })
 }
+
+#[test]
+fn the_survivor_of_two_goes_on_once_the_dead_one_is_removed() {
+    Folder::scenario("one-of-two", |folder| {
+        let mut cluster = Cluster::start(folder, 2)?;
+        let shell = testkit::Shell::new(folder, &cluster.nodes[0]);
+        shell.run(
+            "muster topic create orders --partitions 2 --replication-factor 2; muster topic produce orders before",
+        )?;
+        crate::support::wait_voters(&cluster.nodes[0], "orders", 2)?;
+        cluster.nodes[1].kill()?;
+        shell.soon_says("muster node remove node2 --wait", "has left")?;
+        shell.says("muster topic produce orders after; muster topic consume orders | grep -cE 'before|after'", "2")
+    });
+}

@@ -239,3 +239,21 @@ fn small_keyed_batches_of_many_partitions_are_read_after_a_kill() {
         });
     }
 }
+
+#[test]
+#[ignore = "part of the long suite"]
+fn a_deleted_index_is_made_again() {
+    Folder::scenario("kept-index", |folder| {
+        let mut cluster = Cluster::start(folder, 1)?;
+        let node = &mut cluster.nodes[0];
+        let shell = shell_for(folder, node);
+        shell.run(&format!("{PREPARE}; {SEND}"))?;
+        wait_kept(&shell)?;
+        node.stop()?;
+        shell.run("file=$(find $D/journal -name 'archive-*[0-9]' -size -1000k | head -1); md5sum $file > sums; rm $file $D/journal/scrub-1 -f")?;
+        node.start(&Start::Up)?;
+        node.wait_ready(PATIENCE)?;
+        shell.run(COMPARE)?;
+        wait_until(4 * PATIENCE, "the file is as it was", || shell.run("md5sum -c sums")).map(drop)
+    });
+}

@@ -38,6 +38,7 @@ mod main_job;
 mod manual;
 mod many_partitions;
 mod metrics;
+mod missed_records;
 mod operate;
 mod producers;
 mod records;

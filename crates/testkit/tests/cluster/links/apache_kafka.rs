@@ -11,7 +11,7 @@ const SINGLE_BROKER: [(&str, &str); 3] = [
     ("transaction.state.log.min.isr", "1"),
 ];
 
-fn start_kafka(folder: &Folder, settings: &[(&str, &str)]) -> anyhow::Result<Kafka> {
+pub(super) fn start_kafka(folder: &Folder, settings: &[(&str, &str)]) -> anyhow::Result<Kafka> {
     Kafka::start_light(
         &java()?,
         folder,

@@ -7,9 +7,13 @@ import time
 from confluent_kafka import AcknowledgeType, Consumer, KafkaError, KafkaException, Producer, ShareConsumer, TopicPartition
 from confluent_kafka.admin import (
     AdminClient,
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
     NewPartitions,
     NewTopic,
     OffsetSpec,
+    ResourceType,
     ScramCredentialInfo,
     ScramMechanism,
     UserScramCredentialUpsertion,
@@ -38,6 +42,11 @@ def grow(topic, partitions):
 
 def trim(topic, offset):
     finish(admin.delete_records([TopicPartition(topic, 0, int(offset))]))
+
+
+def configure_group(group, setting):
+    entry = ConfigEntry(*setting.split("="), incremental_operation=AlterConfigOpType.SET)
+    finish(admin.incremental_alter_configs([ConfigResource(ResourceType.GROUP, group, incremental_configs=[entry])]))
 
 
 def password(user, text):

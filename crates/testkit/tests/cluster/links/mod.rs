@@ -1,6 +1,7 @@
 //! Links, from another muster and from Apache Kafka.
 
 mod apache_kafka;
+mod failover;
 mod standby;
 
 use std::net::SocketAddr;

@@ -9,7 +9,7 @@ use crate::support::wait_voters;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-fn source(folder: &Folder) -> anyhow::Result<Node> {
+pub(super) fn source(folder: &Folder) -> anyhow::Result<Node> {
     let mut node = Node::new("source", folder.path())?;
     node.start(&Start::Up)?;
     node.wait_ready(LIMIT)?;

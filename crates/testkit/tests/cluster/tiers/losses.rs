@@ -98,3 +98,27 @@ fn a_topic_is_tiered_again_if_a_recovery_lost_the_setting() {
         shell.soon_says("test -z \"$(find store/tiers -type f)\"", "")
     });
 }
+
+#[test]
+#[ignore = "part of the long suite"]
+fn a_lost_object_is_uploaded_again_from_the_disks_or_else_left_out_of_backups() {
+    Folder::scenario("tiers-last-copy", |folder| {
+        let mut cluster = Cluster::start(folder, 1)?;
+        let shell = shell(folder, &cluster)?;
+        shell.run(
+            "muster tier configure $PWD/store; muster topic create other; fill other 1
+            muster topic create orders --config remote.storage.enable=true --config segment.bytes=1M --config segment.ms=1000
+            fill orders 5 -X batch.num.messages=100; dump orders > expected",
+        )?;
+        shell.soon_says("tier orders '.pending_bytes == 0 and .stored_bytes > 0'", "true")?;
+        shell.run("rm $(ls store/tiers/*/*/0* | sed -n 2p); muster topic configure orders $TIERED")?;
+        shell.soon_says("offloaded orders", "true")?;
+        restart(&mut cluster.nodes[0])?;
+        shell.run("dump orders | cmp - expected; rm $(ls store/tiers/*/*/0* | sed -n 2p)")?;
+        restart(&mut cluster.nodes[0])?;
+        shell.fails("muster backup create --store $PWD/saved", "orders")?;
+        shell.run("for topic in other orders; do muster backup restore latest --store $PWD/saved --topic $topic --as $topic-2; done")?;
+        shell.run("dump other > whole; dump other-2 | cmp - whole; dump orders-2 > rest; test $(comm -12 rest expected | wc -l) -gt 2000")
+            .map(drop)
+    });
+}

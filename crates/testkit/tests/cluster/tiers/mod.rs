@@ -3,6 +3,7 @@
 mod large;
 mod losses;
 mod outage;
+mod restores;
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;

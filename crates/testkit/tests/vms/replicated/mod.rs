@@ -4,3 +4,5 @@ mod balancing;
 mod blocks;
 mod database;
 mod features;
+mod outages;
+mod room;

@@ -1,0 +1,98 @@
+//! Hosts of a replicated volume are shut down, lost, away, or set back.
+
+use anyhow::Result;
+use testkit::volumes::{await_host, await_whole};
+use testkit::{Cluster, Folder, Shell, Signal, Start};
+
+use crate::witness::PATIENCE;
+
+const FUNCTIONS: &str = r#"guest() { muster exec db -- sh -ec "$1"; }"#;
+
+fn start(folder: &Folder, nodes: usize, vm_flags: &str) -> Result<(Cluster, Shell)> {
+    let cluster = Cluster::start(folder, nodes)?;
+    let shell = Shell::new(folder, &cluster.nodes[0]).with(FUNCTIONS);
+    shell.run(&format!(
+        "muster volume create data --size 64M --replicas {nodes}; muster vm create db --volume data:/data {vm_flags} --wait"
+    ))?;
+    await_whole(&cluster, "data")?;
+    Ok((cluster, shell))
+}
+
+#[test]
+#[ignore = "part of the vms suite"]
+fn unsynced_files_outlast_a_shutdown_of_all_hosts() {
+    Folder::scenario("all-down", |folder| {
+        let (mut cluster, shell) = start(folder, 3, "")?;
+        shell.soon_says("muster node can-restart node1; guest 'seq 5000 >/data/report'", "")?;
+        cluster.nodes.iter_mut().try_for_each(|node| node.signal(Signal::Interrupt))?;
+        cluster.nodes.iter_mut().try_for_each(|node| node.wait_for_end(PATIENCE).map(drop))?;
+        cluster.nodes.iter_mut().try_for_each(|node| node.start(&Start::Up))?;
+        shell.soon_says("guest 'wc -l </data/report'", "5000")
+    });
+}
+
+#[test]
+#[ignore = "part of the vms suite"]
+fn one_of_two_replicas_goes_on_once_the_other_host_is_removed() {
+    Folder::scenario("one-of-two", |folder| {
+        let (mut cluster, shell) = start(folder, 2, "--node node1")?;
+        shell.run("guest 'echo before >/data/file; sync'")?;
+        cluster.nodes[1].kill_machine()?;
+        shell.soon_says("muster node remove node2 --wait", "has left")?;
+        shell.says(
+            "guest 'echo after >>/data/file; sync; echo 3 >/proc/sys/vm/drop_caches; cat /data/file'",
+            "before\nafter",
+        )
+    });
+}
+
+#[test]
+#[ignore = "part of the vms suite"]
+fn an_older_copy_of_a_replica_is_replaced_and_never_read() {
+    Folder::scenario("older-copy", |folder| {
+        let (mut cluster, shell) = start(folder, 3, "--node node1")?;
+        shell.run(
+            "guest 'echo old >/data/file; sync'; cp -a node1/volumes earlier
+            guest 'echo new >/data/file; for round in 1 2 3 4 5 6 7 8; do dd if=/dev/zero of=/data/busy bs=1M count=40 conv=fsync; done'
+            muster vm stop db; muster vm wait db --until stopped",
+        )?;
+        cluster.nodes[0].stop()?;
+        shell.run("rm -r node1/volumes; mv earlier node1/volumes")?;
+        cluster.nodes[0].start(&Start::Up)?;
+        cluster.wait_ready(PATIENCE)?;
+        shell.says("muster vm start db; muster vm wait db; guest 'cat /data/file'", "new")?;
+        cluster.nodes[0].wait_logged("older than its log", PATIENCE)?;
+        await_whole(&cluster, "data").map(drop)
+    });
+}
+
+#[test]
+#[ignore = "part of the vms suite"]
+fn a_guest_gets_the_size_to_which_its_volume_grew_while_its_node_was_away() {
+    Folder::scenario("grown-away", |folder| {
+        let (mut cluster, shell) = start(folder, 3, "--node node2")?;
+        let boot = shell.run("guest 'cat /proc/sys/kernel/random/boot_id'")?;
+        cluster.nodes[1].kill()?;
+        shell.run("muster volume grow data --size 300M")?;
+        cluster.nodes[1].start(&Start::Up)?;
+        let has_grown = "test $(df -m /data | tail -1 | tr -s \" \" | cut -d\" \" -f2) -gt 200";
+        shell.soon_says(&format!("guest '{has_grown}; cat /proc/sys/kernel/random/boot_id'"), &boot)
+    });
+}
+
+#[test]
+#[ignore = "part of the vms suite"]
+fn a_reader_sees_what_a_crashed_writer_had_synced_and_changes_nothing() {
+    Folder::scenario("read-after-crash", |folder| {
+        let (mut cluster, shell) = start(folder, 3, "--node node2")?;
+        shell.run("guest 'for number in $(seq 20); do echo $number | dd of=/data/order$number conv=fsync; done'")?;
+        let host = await_host(&cluster, "db", None)?;
+        cluster.nodes[host].kill_machine()?;
+        shell.soon_says("muster vm delete db", "")?;
+        cluster.nodes[host].start(&Start::Up)?;
+        shell.run("muster vm wait db --until gone; muster vm create db --volume data:/data:ro --wait")?;
+        shell.says("guest 'cat /data/order* | wc -l'", "20")?;
+        shell.fails("guest 'touch /data/more'", "Read-only")?;
+        shell.says("/sbin/dumpe2fs -h node1/volumes/replica-*/disk", "needs_recovery")
+    });
+}
