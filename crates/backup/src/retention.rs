@@ -11,7 +11,7 @@ use crate::{Error, Listed, Repository, Result, Summary, file};
 /// A backup stays if either rule keeps it. The newest always does.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
-    /// So many of the newest.
+    /// So many of the newest complete ones, and the incomplete ones among them.
     pub count: u32,
     /// All that are younger, in milliseconds.
     pub age_ms: u64,
@@ -28,7 +28,8 @@ impl Retention {
         let mut expired = Vec::new();
         let mut later = newest;
         let mut age_ms = 0_u64;
-        for (newer, other) in (1..).zip(older) {
+        let mut newer = 1;
+        for other in older {
             let step_ms = u64::try_from(later.created_ms.saturating_sub(other.created_ms)).ok();
             // A backup that is dated after a later one says nothing about the age of the others.
             if let Some(step_ms) = step_ms {
@@ -40,6 +41,7 @@ impl Retention {
             if !newest.incomplete && newer >= self.count && (self.age_ms == 0 || is_old) {
                 expired.push(other.name.clone());
             }
+            newer += u32::from(!other.incomplete);
         }
         expired
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -19,11 +19,27 @@ struct Chunks {
     used: BTreeMap<ChunkId, u64>,
 }
 
+/// A chunk on its way to the store. Nothing relies on it if that fails or is cancelled.
+struct Storing<'a> {
+    chunks: &'a Mutex<Chunks>,
+    id: Option<ChunkId>,
+}
+
+impl Drop for Storing<'_> {
+    fn drop(&mut self) {
+        if let Some(id) = self.id {
+            let Chunks { listed, sound, used } = &mut *self.chunks.lock();
+            [listed, sound, used].into_iter().for_each(|sizes| _ = sizes.remove(&id));
+        }
+    }
+}
+
 /// Writes one backup. After an error it must not be finished.
 pub struct Writer {
     repository: Repository,
     chunks: Mutex<Chunks>,
     added_bytes: AtomicU64,
+    has_failed: AtomicBool,
 }
 
 impl Repository {
@@ -40,7 +56,8 @@ impl Repository {
         let work = async {
             let listed = if full { BTreeMap::new() } else { self.store.chunks().await? };
             let chunks = Mutex::new(Chunks { listed, ..Chunks::default() });
-            work(Arc::new(Writer { repository: self.clone(), chunks, added_bytes: AtomicU64::new(0) })).await
+            work(Arc::new(Writer { repository: self.clone(), chunks, added_bytes: 0.into(), has_failed: false.into() }))
+                .await
         };
         self.store.locked(owner, Lock::Writing, work).await
     }
@@ -73,9 +90,17 @@ impl Writer {
         };
         if listed != Some(bytes) {
             self.added_bytes.fetch_add(bytes, Ordering::Relaxed);
-            self.repository.store.put(&id.path(), packed).await?;
+            let mut storing = Storing { chunks: &self.chunks, id: Some(id) };
+            let stored = self.repository.store.put(&id.path(), packed).await;
+            stored.inspect_err(|_| self.has_failed.store(true, Ordering::Relaxed))?;
+            storing.id.take();
         }
         Ok(id)
+    }
+
+    /// Whether the store has refused a chunk.
+    pub fn has_failed(&self) -> bool {
+        self.has_failed.load(Ordering::Relaxed)
     }
 
     /// Takes over a chunk of an earlier backup; false if the store no longer has it whole.

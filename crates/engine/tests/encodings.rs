@@ -260,8 +260,15 @@ fn calls_of_volumes() {
         repaired_blocks: 3,
         fetched_bytes: 4,
         written_bytes: 5,
+        is_repairing: None,
+        is_opening: None,
     };
     fixtures.value(V5, "Status", &status);
+    fixtures.value(
+        V6,
+        "Status:repairing",
+        &volume::Status { is_repairing: Some(true), is_opening: Some(true), ..status },
+    );
 
     // In the log, the blocks of a write follow its command.
     let write = volume::Command::Write { by, sequence: 1, blocks: 3..4 };

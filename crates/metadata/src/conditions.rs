@@ -68,6 +68,11 @@ impl Metadata {
         }
     }
 
+    /// Whether a replica on this node could answer all reads. Its room does not matter for that.
+    pub(crate) fn can_serve(&self, node: NodeId, need: Need) -> bool {
+        !need.uses_store || self.conditions.get(&node).is_none_or(|condition| !condition.lacks_store)
+    }
+
     /// What a further replica of the group needs. Its size is known only if one of its replicas is full.
     #[must_use]
     pub fn need_of(&self, partition: &PartitionRecord) -> Need {
@@ -82,6 +87,13 @@ impl Metadata {
     #[must_use]
     pub fn can_take(&self, node: NodeId, partition: &PartitionRecord) -> bool {
         self.unfitness(node, self.need_of(partition)).is_none()
+    }
+
+    /// How much room a node lacks for all that a volume may grow to. Volumes are sparse, so this only ranks nodes.
+    #[must_use]
+    pub fn shortfall_mib(&self, node: NodeId, partition: &PartitionRecord) -> u64 {
+        let room_mib = self.conditions.get(&node).and_then(|condition| condition.room_mib);
+        self.volume_of(partition).zip(room_mib).map_or(0, |(volume, room_mib)| volume.size_mib.saturating_sub(room_mib))
     }
 
     fn full_size(&self, group: GroupId, node: NodeId) -> Option<u64> {
@@ -100,12 +112,19 @@ impl Metadata {
         group.is_volume() && (self.is_replica_full(group, node) || is_silent()) && !planted(Plant::AilingReplicaKept)
     }
 
-    /// Whether so many voters of a volume's group are full that its writes wait.
+    /// Whether so many voters of a volume's group are full or silent that its writes wait.
+    #[must_use]
+    pub fn is_stalled(&self, group: GroupId, is_silent: impl Fn(NodeId) -> bool) -> bool {
+        let voters = self.partitions.get(&group).into_iter().flat_map(|it| &it.replicas).filter(|it| it.voter);
+        let idle = voters.filter(|voter| self.is_replica_full(group, voter.node) || is_silent(voter.node)).count();
+        idle > 0 && 2 * idle >= self.voters(group)
+    }
+
+    /// Whether a volume's group is stalled, and a full replica is among the causes.
     #[must_use]
     pub fn waits_for_space(&self, group: GroupId) -> bool {
-        let voters = self.partitions.get(&group).into_iter().flat_map(|it| &it.replicas).filter(|it| it.voter);
-        let full = voters.filter(|voter| self.is_replica_full(group, voter.node)).count();
-        full > 0 && 2 * full >= self.voters(group)
+        let mut nodes = self.partitions.get(&group).into_iter().flat_map(|it| &it.replicas).map(|it| it.node);
+        nodes.any(|node| self.is_replica_full(group, node)) && self.is_stalled(group, |node| !self.holds(node))
     }
 
     pub(crate) fn report_node(&mut self, node: NodeId, condition: &NodeCondition) -> Applied {

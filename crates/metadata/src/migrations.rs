@@ -78,9 +78,14 @@ impl Metadata {
             return Err(MoveObstacle::Passing("it is moving already".into()));
         }
         // QEMU halts a guest only after its writes have ended, and it would stay halted until then.
-        if let Some(volume) = self.volumes_of(vm).find(|it| it.group().is_some_and(|group| self.waits_for_space(group)))
+        let is_silent = |node| hosts.iter().any(|host| host.node == node && !host.reachable);
+        if let Some(volume) =
+            self.volumes_of(vm).find(|it| it.group().is_some_and(|group| self.is_stalled(group, is_silent)))
         {
-            return Err(MoveObstacle::Passing(format!("volume {} waits for space on its nodes", volume.name)));
+            return Err(MoveObstacle::Passing(format!(
+                "volume {} is stalled: its nodes lack space, or do not answer",
+                volume.name
+            )));
         }
         let target = self.choose_target(vm, wanted, hosts).map_err(MoveObstacle::Lasting)?;
         for volume in self.volumes_of(vm) {

@@ -88,7 +88,7 @@ impl Metadata {
     /// A leader serves all reads, also those from the store.
     #[must_use]
     pub fn can_lead(&self, node: NodeId, partition: &PartitionRecord) -> bool {
-        self.unfitness(node, self.need_of(partition)) != Some(crate::Unfit::LacksStore)
+        self.can_serve(node, self.need_of(partition))
     }
 
     /// Whether replicas are spread over the zones at least as well after a move as before it.

@@ -39,7 +39,13 @@ impl Metadata {
         let mut nodes = copysets.and_then(|it| it.choose()).unwrap_or_else(|| self.emptiest_nodes(count, silent, need));
         // Whoever leads least comes first; ties rotate with the group.
         nodes.sort_unstable_by_key(|node| {
-            (self.unfitness(*node, need), index.first_places(*node), (node.0 + group.0) % 64, *node)
+            (
+                !self.takes_replicas(*node),
+                !self.can_serve(*node, need),
+                index.first_places(*node),
+                (node.0 + group.0) % 64,
+                *node,
+            )
         });
         nodes
     }

@@ -168,7 +168,7 @@ impl Store {
         }
     }
 
-    /// After a recovery, records may carry ids that the survivor never heard of. These must not get another meaning.
+    /// After a recovery or a failover, records may carry ids that this cluster never heard of. These must not get another meaning.
     pub(crate) fn skip_ids(&mut self) {
         self.last_id = (self.last_id + RECOVERY_IDS_SKIPPED as u32).min(NUMBER_MAX);
     }

@@ -185,20 +185,20 @@ fn what_a_node_counts_of_its_consensus_stands_under_its_own_name_in_both_forms()
 fn the_status_says_at_which_version_the_cluster_is_and_whether_it_is_held_there() {
     let world = World::new(3);
     assert!(!world.shown("cluster.status", json!({})).contains("cluster version"));
-    assert_eq!(world.value("cluster.hold", json!({})).unwrap(), json!({ "active": 5, "held_at": 5 }));
-    assert!(world.shown("cluster.status", json!({})).contains("\ncluster version: 5 (held at 5)\n"));
-    assert_eq!(world.value("cluster.release", json!({})).unwrap(), json!({ "active": 5, "held_at": null }));
+    assert_eq!(world.value("cluster.hold", json!({})).unwrap(), json!({ "active": 6, "held_at": 6 }));
+    assert!(world.shown("cluster.status", json!({})).contains("\ncluster version: 6 (held at 6)\n"));
+    assert_eq!(world.value("cluster.release", json!({})).unwrap(), json!({ "active": 6, "held_at": null }));
     let version = &world.value("cluster.status", json!({})).unwrap()["version"];
-    assert_eq!(*version, json!({ "active": 5, "possible": 5, "held_at": null, "waits_for": [] }));
+    assert_eq!(*version, json!({ "active": 6, "possible": 6, "held_at": null, "waits_for": [] }));
 }
 
 #[test]
 fn the_version_has_a_command_of_its_own_that_asks_the_leader() {
     let world = World::new(3);
-    assert_eq!(world.shown("cluster.version", json!({})), "cluster version: 5");
+    assert_eq!(world.shown("cluster.version", json!({})), "cluster version: 6");
     world.value("cluster.hold", json!({})).unwrap();
-    assert_eq!(world.shown("cluster.version", json!({})), "cluster version: 5 (held at 5)");
-    let held = json!({ "active": 5, "possible": 5, "held_at": 5, "waits_for": [] });
+    assert_eq!(world.shown("cluster.version", json!({})), "cluster version: 6 (held at 6)");
+    let held = json!({ "active": 6, "possible": 6, "held_at": 6, "waits_for": [] });
     assert_eq!(world.value("cluster.version", json!({})).unwrap(), held);
     world.no_leader();
     assert_eq!(code(world.value("cluster.version", json!({}))), ErrorCode::NoLeader);

@@ -65,6 +65,13 @@ impl World {
         it.disk.lose(copy, if loss == Loss::IsEmptied { loss } else { Loss::Vanishes });
     }
 
+    /// Whether a lost index has not been made again, or has gone since.
+    pub fn lacks_an_index(&self, node: NodeIx) -> bool {
+        let it = &self.nodes[node];
+        let is_back = |lost: &FileId| it.disk.contents().any(|(file, bytes)| file == *lost && is_index(file, &bytes));
+        !it.lost_indexes.iter().all(is_back)
+    }
+
     pub fn lose_file(&mut self, node: NodeIx, boot: u64, loss: Loss, older: FileCopy) {
         let it = &self.nodes[node];
         let is_there = it.disk.journal_files().contains(&older.file) && it.boot == boot;

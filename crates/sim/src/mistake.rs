@@ -174,6 +174,8 @@ const OF_MOVES: &[Plant] = &[
 
 const OF_CROWDING: &[Plant] = &[
     Plant::AilingReplicaKept,
+    Plant::FailedReplicaRetiredUnseen,
+    Plant::FullMajorityDropsWrites,
     Plant::PlacementIgnoresConditions,
     Plant::ReplicasLeaveBeforeGuests,
     Plant::ReserveNeverLent,

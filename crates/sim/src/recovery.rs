@@ -90,7 +90,7 @@ fn may_survive(world: &World, ix: NodeIx) -> bool {
     let recovered = it.core.as_ref().filter(|_| it.recovered);
     let in_table = recovered.is_none_or(|core| core.metadata().nodes.contains_key(&it.id()));
     let member = it.stage == Stage::Formed && !it.retired && !world.was_member(it.id());
-    member && in_table && !it.disk.is_rotten() && it.lost_file.is_none()
+    member && in_table && !it.disk.is_rotten() && it.lost_file.is_none() && !world.lacks_an_index(ix)
 }
 
 /// What is known of the first half.

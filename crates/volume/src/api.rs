@@ -192,6 +192,12 @@ pub struct Status {
     pub fetched_bytes: u64,
     #[n(5)]
     pub written_bytes: u64,
+    /// It is `Some(true)` while it has blocks that are damaged or suspect, and that another replica may have.
+    #[n(6)]
+    pub is_repairing: Option<bool>,
+    /// It is `Some(true)` until its files have passed the checks of a start.
+    #[n(7)]
+    pub is_opening: Option<bool>,
 }
 
 /// Why an image takes no writes.

@@ -200,7 +200,7 @@ impl<C> Replica<C> {
             self.queue.push(change);
         }
         if self.state.writer() != writer && !planted(Plant::ReserveNeverLent) {
-            self.queue.loan_bytes = LOAN_BYTES;
+            self.queue.loan_bytes = self.queue.backlog_bytes + LOAN_BYTES;
         }
         Ok(Reply { index, body: Body::Size(self.state.blocks()) })
     }
@@ -215,10 +215,18 @@ impl<C> Replica<C> {
             && self.brake.admit(bytes, now)
     }
 
-    /// Whether a follower takes further writes. One with a failed image keeps its log, because its replacement may need its vote.
+    /// Whether a follower takes further writes, if it may exceed its limits by `extra_bytes`. One with a failed image keeps its
+    /// log, because its replacement may need its vote.
     #[must_use]
-    pub fn can_follow(&self) -> bool {
-        self.queue.failure.is_some() || self.queue.backlog_bytes < 2 * BACKLOG_BYTES_MAX && !self.awaits_sync()
+    pub fn can_follow(&self, extra_bytes: u64) -> bool {
+        self.has_failed()
+            || self.queue.backlog_bytes < 2 * BACKLOG_BYTES_MAX + extra_bytes
+                && self.logged_bytes - self.synced_bytes < self.unsynced_bytes_max + extra_bytes
+    }
+
+    /// Lets the writes that wait go into the reserve of a full disk. A replay has to reach its end, or no guest could attach.
+    pub fn borrow_for_backlog(&mut self) {
+        self.queue.loan_bytes = self.queue.loan_bytes.max(self.queue.backlog_bytes);
     }
 
     #[must_use]
@@ -252,6 +260,11 @@ impl<C> Replica<C> {
     }
 
     #[must_use]
+    pub fn has_failed(&self) -> bool {
+        self.queue.failure.is_some()
+    }
+
+    #[must_use]
     pub fn image_trouble(&self) -> Option<Trouble> {
         self.queue.trouble(self.awaits_sync())
     }
@@ -262,6 +275,8 @@ impl<C> Replica<C> {
             trouble: self.trouble(),
             catch_up_percent: self.catch_up.percent(),
             lost_blocks: self.repairs.lost_blocks(),
+            is_repairing: (self.repairs.has_open() || !self.scrubber.suspects.is_empty()).then_some(true),
+            is_opening: (self.ahead == UNREAD).then_some(true),
             ..self.counters.clone()
         }
     }

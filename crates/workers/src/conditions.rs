@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::{ClusterVersion, GroupId, Millis, NodeId};
-use engine::{Reply, Request, Target};
+use engine::{GroupView, Reply, Request, Target};
 use futures::future::join_all;
 use metadata::{Command, Metadata, NodeCondition};
 use minicbor::{Decode, Encode};
@@ -13,6 +13,7 @@ use volume::Trouble;
 use volume::limits::RESERVE_BYTES;
 
 use crate::ports::{Gauges, Ports};
+use crate::volumes::failed::FailedReplicas;
 use crate::{Context, Failure, Result, Services, Tiers};
 
 const ANSWER_WITHIN: Millis = Millis(2_000);
@@ -46,11 +47,18 @@ pub(crate) struct Observation {
 pub(crate) struct ObservedReplica {
     /// It takes writes, and is not catching up.
     #[n(0)]
-    pub is_sound: bool,
+    pub works: bool,
     #[n(1)]
     pub is_full: bool,
     #[n(2)]
     pub mib: u64,
+    /// It needs another replica for some blocks.
+    #[n(3)]
+    pub is_repairing: bool,
+    #[n(4)]
+    pub has_failed: bool,
+    #[n(5)]
+    pub applied: u64,
 }
 
 /// What those nodes see now that answer. Afterwards, the cluster's state has their conditions.
@@ -78,12 +86,16 @@ impl Conditions {
         conditions
     }
 
-    pub async fn run(self: Arc<Self>, interval: Millis) {
+    pub async fn run(self: Arc<Self>, services: Services, interval: Millis) {
+        let mut failed = FailedReplicas::default();
         loop {
             let intervals = if self.has_volumes(&self.context.metadata()) { 1 } else { INTERVALS_WITHOUT_VOLUMES };
             self.context.sleep(Millis(intervals * interval.0)).await;
-            if let Err(failure) = self.refresh(false).await {
-                tracing::debug!(reason = failure.message, "cannot report this node's condition; trying again");
+            match self.refresh(false).await {
+                Ok(own) => failed.replace(&services, &own).await,
+                Err(failure) => {
+                    tracing::debug!(reason = failure.message, "cannot report this node's condition; trying again")
+                }
             }
         }
     }
@@ -123,12 +135,15 @@ impl Conditions {
             true => self.gauges.read_replicas().await?,
             false => BTreeMap::new(),
         };
-        let observed = |group, status: &volume::Status| ObservedReplica {
-            is_sound: status.trouble.is_none() && status.catch_up_percent.is_none(),
+        let observed = |view: &GroupView, status: &volume::Status| ObservedReplica {
+            has_failed: matches!(status.trouble, Some(Trouble::Failed(_))),
+            applied: view.applied,
+            is_repairing: status.is_repairing.is_some(),
+            works: status.trouble.is_none() && status.catch_up_percent.is_none(),
             is_full: is_full(status),
-            mib: sizes.get(&group).map_or(0, |counters| counters.bytes.div_ceil(1 << 20)),
+            mib: sizes.get(&view.group).map_or(0, |counters| counters.bytes.div_ceil(1 << 20)),
         };
-        Ok(status.volumes().map(|(view, status)| (view.group, observed(view.group, status))).collect())
+        Ok(status.volumes().map(|(view, status)| (view.group, observed(view, status))).collect())
     }
 }
 

@@ -122,7 +122,7 @@ impl Workers {
             ("webhooks", webhooks::run(context.clone(), ports.clone()).boxed()),
             ("history", usage::Usage::serve(services, ports.gauges.clone()).run().boxed()),
             ("balancer", balance::run(services, ports, &conditions, pace.balance_interval)),
-            ("conditions", conditions.run(pace.condition_interval).boxed()),
+            ("conditions", conditions.run(services.clone(), pace.condition_interval).boxed()),
             ("tiers", tiers.clone().run().boxed()),
         ];
         Workers { attachments, consoles, images, shutdown: Shutdown::serve(services), tiers, tasks }

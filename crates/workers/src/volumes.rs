@@ -4,6 +4,7 @@
 
 pub(crate) mod client;
 pub(crate) mod copies;
+pub(crate) mod failed;
 pub(crate) mod mirror;
 mod room;
 pub(crate) mod shutdown;

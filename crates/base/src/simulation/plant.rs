@@ -431,6 +431,10 @@ super::table! {
             "A guest can use a volume that a later one has attached.",
         AilingReplicaKept "ailing-replica-kept"
             "A volume keeps a replica whose disk is full, although another node has room.",
+        FailedReplicaRetiredUnseen "failed-replica-retired-unseen"
+            "A volume gives up a replica whose files have failed, although the others have failed too.",
+        FullMajorityDropsWrites "full-majority-drops-writes"
+            "A volume's full followers drop the writes that stand before a new guest's attachment.",
         SpareRetiredUnseen "spare-retired-unseen"
             "A volume gives up a sound replica without a look at those that stay.",
         PlacementIgnoresConditions "placement-ignores-conditions"

@@ -62,7 +62,9 @@ impl NodeStatus {
     /// Its replicas of volumes that have finished their replay, or cannot.
     pub fn volumes(&self) -> impl Iterator<Item = (&GroupView, &volume::Status)> {
         let all = self.groups.iter().filter_map(|view| Some((view, view.volume.as_deref()?)));
-        all.filter(|(view, status)| view.role != "recovering" || status.trouble.is_some())
+        all.filter(|(view, status)| {
+            view.role != "recovering" && status.is_opening.is_none() || status.trouble.is_some()
+        })
     }
 }
 

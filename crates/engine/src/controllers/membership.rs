@@ -349,6 +349,11 @@ fn change_members(view: &View<'_>, group: GroupId, goal: &Goal) -> Option<Action
             change.basis = view.metadata.applied;
             let demotes =
                 |s: &MembershipStep| s.op == MembershipOp::AddLearner && status.membership.voters.contains(&s.replica);
+            // A leader whose image has failed cannot rebuild others, and one of them may be the last that can.
+            let drops = change.steps.iter().any(|s| s.op == MembershipOp::Remove || demotes(s));
+            if drops && view.groups.get(&group)?.as_volume().is_some_and(|it| it.replica.has_failed()) {
+                return None;
+            }
             let promotes = change.steps.iter().any(|s| s.op == MembershipOp::AddVoter);
             let alone = promotes && !goal.electors.contains(&status.replica);
             let demoted = change.steps.iter().any(demotes).then_some(Mark::VoterDemoted);

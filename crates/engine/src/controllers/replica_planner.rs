@@ -255,6 +255,7 @@ impl<'a> Additions<'a> {
                 !successors.contains(node),
                 tables.unfitness(**node, need),
                 crowd(tables.domain_of(**node)),
+                tables.shortfall_mib(**node, partition),
                 scatter,
                 **count,
                 **node,

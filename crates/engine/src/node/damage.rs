@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use base::{GroupId, Millis, Mono, ReplicaId};
+use base::simulation::{Plant, planted};
+use base::{ClusterVersion, GroupId, Millis, Mono, ReplicaId};
 use metadata::Command;
 
 use crate::origin::Internal;
@@ -36,6 +37,10 @@ impl Damage {
         let is_here =
             |group: &GroupId, found: &Found| view.groups.get(group).is_some_and(|it| it.replica == found.replica);
         self.found.retain(|group, found| is_here(group, found));
+        // A worker has a volume's replica replaced, once it has seen another one.
+        if view.metadata.cluster_version >= ClusterVersion::V6 && !planted(Plant::FailedReplicaRetiredUnseen) {
+            self.found.retain(|group, _| !group.is_volume());
+        }
         let mut actions = Vec::new();
         for (group, found) in &mut self.found {
             let (group, replica) = (*group, found.replica);

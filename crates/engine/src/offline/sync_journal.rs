@@ -142,7 +142,12 @@ impl<'a> SyncJournal<'a> {
         };
         let (archived, segments) =
             Archived::read_remains(&state, exists).map_err(|why| OfflineError::group(found.group, why))?;
-        if let Some(archive::Absent { reason, .. }) = self.archive.adopt(found.group, found.replica, segments).pop() {
+        if let Some(archive::Absent { mut reason, flaw, .. }) =
+            self.archive.adopt(found.group, found.replica, segments).pop()
+        {
+            if flaw.is_some() {
+                reason += "; it is only an index, which the node makes again if you start it for a minute";
+            }
             return Err(OfflineError::group(found.group, reason));
         }
         if self.has_lost_wal {

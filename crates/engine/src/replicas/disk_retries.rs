@@ -101,7 +101,11 @@ impl Watched {
 impl DiskRetries {
     /// Takes note of an operation that goes to the disk. The journal waits for space by itself.
     pub fn watch(&mut self, op: &DiskOp) {
-        let needs_space = matches!(op.kind, DiskOpKind::Remove { .. } | DiskOpKind::Patch { .. });
+        // Of the archive's new files, only an index that is made again begins with a length.
+        let needs_space = matches!(
+            op.kind,
+            DiskOpKind::Remove { .. } | DiskOpKind::Patch { .. } | DiskOpKind::Create { len: 1.., .. }
+        );
         if op.kind.only_reads() || needs_space && op.id.0 >= archive::FIRST_OP {
             self.watched.insert(op.id, Watched { kind: op.kind.clone(), attempt: Attempt::Whole { failures: 0 } });
         }

@@ -5,6 +5,7 @@ mod checkpoints;
 use base::simulation::{Plant, planted};
 use base::{ErrorCode, GroupId, Mono, NodeId, Now};
 use bytes::Bytes;
+use multiraft::limits::RAFT_UNCOMMITTED_BYTES_MAX;
 use multiraft::{Proposal, ProposeError};
 use volume::{Command, Output, Refusal, image};
 use wire::{Entry, EntryKind, PeerMessage, RaftMessage, RaftMessageKind};
@@ -103,7 +104,7 @@ impl Replicas {
         request: volume::Request,
         now: Now,
     ) -> Result<(), RequestError> {
-        let lacks_room = self.disk_full || self.crowds_the_disk();
+        let lacks_room = self.disk_full || self.crowds_the_disk() || self.metadata.waits_for_space(group);
         let leader = self.groups.get_mut(&group).filter(|it| it.active).ok_or(Refusal::NotLeader)?;
         let term = leader.term;
         let replica = &mut leader.as_volume_mut().ok_or(Refusal::Invalid)?.replica;
@@ -166,7 +167,12 @@ impl Replicas {
         self.groups.get(&group).and_then(Group::as_volume).is_some_and(|it| match message.kind {
             RaftMessageKind::TimeoutNow => it.replica.trouble().is_some(),
             _ => {
-                (!it.replica.can_follow() || self.crowds_the_disk())
+                // The leader takes no writes then. Those that it has taken stand before every attachment and change of members.
+                let takes_the_rest =
+                    || self.metadata.waits_for_space(group) && !planted(Plant::FullMajorityDropsWrites);
+                let follows =
+                    it.replica.can_follow(0) || takes_the_rest() && it.replica.can_follow(RAFT_UNCOMMITTED_BYTES_MAX);
+                (!follows || self.crowds_the_disk())
                     && message.entries.iter().any(|it| it.kind == EntryKind::Command && is_write(&it.data))
             }
         })

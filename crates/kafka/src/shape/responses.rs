@@ -42,6 +42,14 @@ const OFFSET_FETCH: &[Field] = &[always(Fixed(4)), always(StructArray(POSITIONS)
 const POSITIONS: &[Field] = &[always(Text), always(StructArray(POSITION))];
 const POSITION: &[Field] = &[always(Fixed(16)), always(Text), always(Fixed(2))];
 
+const SHARE_GROUP_OFFSETS: &[Field] = &[always(Fixed(4)), always(StructArray(SHARE_GROUP))];
+const SHARE_GROUP: &[Field] = &[always(Text), always(StructArray(START_OFFSETS)), always(Fixed(2)), always(Text)];
+const START_OFFSETS: &[Field] = &[always(Text), always(Fixed(16)), always(StructArray(START_OFFSET))];
+const START_OFFSET: &[Field] = &[always(Fixed(18)), always(Text)];
+
+const LIST_CONFIG_RESOURCES: &[Field] = &[always(Fixed(6)), always(StructArray(LISTED_RESOURCE))];
+const LISTED_RESOURCE: &[Field] = &[always(Text), always(Fixed(1))];
+
 const DESCRIBE_ACLS: &[Field] = &[always(Fixed(6)), always(Text), always(StructArray(ACLS))];
 const ACLS: &[Field] = &[always(Fixed(1)), always(Text), always(Fixed(1)), always(StructArray(ACL))];
 const ACL: &[Field] = &[always(Text), always(Text), always(Fixed(2))];
@@ -86,6 +94,8 @@ fn layout(key: i16, version: i16) -> Option<(&'static [Field], bool)> {
         (ApiKey::ListGroups, 4) => LIST_GROUPS,
         (ApiKey::FindCoordinator, 2) => FIND_COORDINATOR,
         (ApiKey::OffsetFetch, 7) => OFFSET_FETCH,
+        (ApiKey::DescribeShareGroupOffsets, 0) => SHARE_GROUP_OFFSETS,
+        (ApiKey::ListConfigResources, 1) => LIST_CONFIG_RESOURCES,
         (ApiKey::DescribeAcls, 2) => DESCRIBE_ACLS,
         (ApiKey::Fetch, 13) => FETCH,
         (ApiKey::ListOffsets, 5) => LIST_OFFSETS,
@@ -136,6 +146,8 @@ mod tests {
         compare::<ListGroupsRequest>(4);
         compare::<FindCoordinatorRequest>(2);
         compare::<OffsetFetchRequest>(7);
+        compare::<DescribeShareGroupOffsetsRequest>(0);
+        compare::<ListConfigResourcesRequest>(1);
         compare::<DescribeAclsRequest>(2);
         compare::<FetchRequest>(13);
         compare::<ListOffsetsRequest>(5);

@@ -7,8 +7,8 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use kafka_protocol::messages::{
-    DescribeConfigsRequest, DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, GroupId, ListGroupsRequest,
-    OffsetFetchRequest,
+    ApiKey, ApiVersionsRequest, DescribeConfigsRequest, DescribeShareGroupOffsetsRequest, FindCoordinatorRequest,
+    GroupId, ListConfigResourcesRequest, ListGroupsRequest, OffsetFetchRequest,
 };
 use stream::mirror::source::{Position, SourceGroup, SourceResult};
 
@@ -81,7 +81,9 @@ impl Client {
         let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
         let mut positions = Vec::new();
         for group in self.ask(coordinator, &request, 0).await?.groups {
-            check(group.error_code)?;
+            if group.error_code != ResponseError::GroupIdNotFound.code() {
+                check(group.error_code)?;
+            }
             for topic in group.topics {
                 for partition in topic.partitions {
                     check(partition.error_code)?;
@@ -97,14 +99,32 @@ impl Client {
         Ok(positions)
     }
 
+    /// The groups that have settings, also those that nobody has joined. Apache Kafka lists them from 4.1 on, for a user who may
+    /// see the cluster's settings.
+    ///
+    /// # Errors
+    /// If no broker answers.
+    pub async fn configured_groups(&self) -> SourceResult<Vec<String>> {
+        let offered = self.ask_any(&ApiVersionsRequest::default(), 0).await?.api_keys;
+        if !offered.iter().any(|it| it.api_key == ApiKey::ListConfigResources as i16 && it.max_version >= 1) {
+            return Ok(Vec::new());
+        }
+        let request = ListConfigResourcesRequest::default().with_resource_types(vec![GROUP_RESOURCE]);
+        let response = self.ask_any(&request, 1).await?;
+        if response.error_code != ResponseError::ClusterAuthorizationFailed.code() {
+            check(response.error_code)?;
+        }
+        Ok(response.config_resources.iter().map(|group| group.resource_name.to_string()).collect())
+    }
+
     /// The settings that a group has of its own. There are none if the user may not see them.
     ///
     /// # Errors
     /// If no broker answers.
-    pub async fn group_settings(&self, group: &SourceGroup) -> SourceResult<BTreeMap<String, String>> {
+    pub async fn group_settings(&self, group: &str) -> SourceResult<BTreeMap<String, String>> {
         let resource = DescribeConfigsResource::default()
             .with_resource_type(GROUP_RESOURCE)
-            .with_resource_name(group.name.clone().into())
+            .with_resource_name(group.to_owned().into())
             .with_configuration_keys(None);
         let response = self.ask_any(&DescribeConfigsRequest::default().with_resources(vec![resource]), 2).await?;
         let mut settings = BTreeMap::new();

@@ -102,7 +102,13 @@ impl Metadata {
                 self.links[name].has_listed = None;
             }
             (LinkChange::Promote { .. }, Some(link)) if !link.phase.copies() => {}
-            (LinkChange::Promote { force: true }, Some(_)) => self.begin_promoting(context, name),
+            (LinkChange::Promote { force: true }, Some(link)) => {
+                // Records and running producers may carry the ids of schemas that were not copied any more.
+                if link.spec.registry.is_some() && self.cluster_version >= base::ClusterVersion::V6 {
+                    self.schemas.skip_ids();
+                }
+                self.begin_promoting(context, name);
+            }
             (LinkChange::Promote { force: false }, Some(_)) => self.links[name].phase = LinkPhase::Draining,
             (LinkChange::Delete, Some(link)) if !link.topics.is_empty() => {
                 return unfit(&format!(

@@ -85,7 +85,11 @@ impl workers::ports::Source for Source {
         self.client.positions(group, stable).await
     }
 
-    async fn group_settings(&self, group: &SourceGroup) -> SourceResult<BTreeMap<String, String>> {
+    async fn configured_groups(&self) -> SourceResult<Vec<String>> {
+        self.client.configured_groups().await
+    }
+
+    async fn group_settings(&self, group: &str) -> SourceResult<BTreeMap<String, String>> {
         self.client.group_settings(group).await
     }
 

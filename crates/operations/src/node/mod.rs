@@ -142,7 +142,14 @@ pub(crate) fn kept_by(metadata: &Metadata, node: NodeId) -> Option<String> {
         return Some(reason);
     }
     let nowhere = |partition: &&metadata::PartitionRecord| {
-        let room = metadata.nodes.keys().any(|other| metadata.takes_replicas(*other) && !on(partition, *other));
+        let is_fit = |other| {
+            if partition.group.is_volume() {
+                metadata.can_take(other, partition)
+            } else {
+                metadata.takes_replicas(other)
+            }
+        };
+        let room = metadata.nodes.keys().any(|other| is_fit(*other) && !on(partition, *other));
         on(partition, node) && metadata.replica_plan(partition).missing > 0 && !room
     };
     let stuck = metadata.partitions.values().filter(nowhere).count();
@@ -152,6 +159,9 @@ pub(crate) fn kept_by(metadata: &Metadata, node: NodeId) -> Option<String> {
         .map(|record| record.member.name.as_str())
         .collect();
     let remedy = match away.is_empty() {
+        true if metadata.conditions.values().any(|it| it.room_mib == Some(0)) => {
+            "add a node, or free space on a full one".to_owned()
+        }
         true => "add a node".to_owned(),
         false => format!("add a node, or bring back or remove {}", away.join(", ")),
     };

@@ -115,6 +115,10 @@ impl World {
         self.background.outside.lock().host(self.nodes[node].id()).room.free_bytes()
     }
 
+    pub fn is_unmounted(&self, node: NodeIx, group: GroupId) -> bool {
+        self.background.outside.lock().host(self.nodes[node].id()).unmounted == Some(group)
+    }
+
     /// A hypervisor copies the file of a local volume to another host. Without an `origin`, it has only begun.
     pub fn copy_volume_file(&mut self, id: u64, origin: Option<NodeId>, to: NodeId) {
         let mut outside = self.background.outside.lock();

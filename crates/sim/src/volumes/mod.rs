@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use base::{GroupId, SplitMix64};
 use engine::Event;
-use volume::image::{Done, Op, Result};
+use volume::image::{Done, Error, Op, Result};
 
 use self::files::{Access, Image};
 use crate::check::background::volumes::EQUAL;
@@ -57,6 +57,9 @@ impl World {
     }
 
     fn carry_out_on_image(&mut self, node: NodeIx, group: GroupId, op: &Op) -> Result<Done> {
+        if *op != Op::Remove && self.is_unmounted(node, group) {
+            return Err(Error::Io("no such file".into()));
+        }
         let (mood, free_bytes) = (self.image_mood(node), self.free_bytes(node));
         op.carry_out(&mut Access {
             image: self.nodes[node].images.all.entry(group).or_default(),

@@ -39,6 +39,10 @@ impl Repairs {
         self.0.values().filter(|repair| repair.is_lost).map(|repair| repair.blocks.len() as u64).sum()
     }
 
+    pub fn has_open(&self) -> bool {
+        self.0.values().any(|repair| !repair.is_lost)
+    }
+
     /// Whether a damaged extent is kept from a replica for now. It might overwrite the last sound copy.
     pub fn withholds(&mut self, extent: u64, node: NodeId) -> bool {
         self.0.get_mut(&extent).is_some_and(|repair| {

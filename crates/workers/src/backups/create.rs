@@ -140,7 +140,7 @@ impl Backups {
         let (state, state_bytes) = self.save_state(writer, &metadata, progress).await?;
         contents.state = state;
         if !options.without_volumes {
-            contents.volumes = self.save_volumes(writer, &metadata, progress).await;
+            contents.volumes = self.save_volumes(writer, &metadata, progress).await?;
         }
         contents.images = self.save_images(writer, &metadata, previous, progress).await?;
         let lasting = || metadata.vms.values().filter(|vm| vm.spec.owner().is_none());

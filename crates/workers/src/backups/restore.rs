@@ -49,6 +49,13 @@ impl Backups {
         if !whole_cluster {
             self.note_origin(summary, progress);
         }
+        if summary.incomplete {
+            let is_complete = |it: &Summary| it.cluster == summary.cluster && !it.incomplete;
+            let complete = repository.list().await?.into_iter().filter_map(|it| it.summary.ok()).rfind(is_complete);
+            let advice = complete
+                .map_or("there is no complete one".to_owned(), |it| format!("the newest complete one is {}", it.name));
+            progress.note(format!("backup {} is incomplete; {advice}", summary.name));
+        }
         let mut contents = Contents::of(&backup)?;
         let saved = &self.read_state(repository, &contents.state).await?;
         let here = self.latest().await?;

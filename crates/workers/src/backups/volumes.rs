@@ -22,13 +22,13 @@ const CHANGE_RETRY: Retry = Retry::every(Millis(1_000)).for_at_most(PATIENCE);
 const LOOK_EVERY: Millis = Millis(100);
 
 impl Backups {
-    /// Saves all volumes that can be saved.
+    /// Saves all volumes that can be saved. Only the store makes it fail.
     pub(super) async fn save_volumes(
         &self,
         writer: &Writer,
         metadata: &Metadata,
         progress: &Progress,
-    ) -> BTreeMap<String, SavedFile> {
+    ) -> Result<BTreeMap<String, SavedFile>> {
         let mut saved = BTreeMap::new();
         // The backup waits only once for each node.
         let mut silent = BTreeMap::<NodeId, Failure>::new();
@@ -43,12 +43,15 @@ impl Backups {
                     let silent_node = volume.local_node().filter(|node| !self.context.is_up(*node));
                     silent.extend(silent_node.map(|node| (node, failure.clone())));
                     let failure = failure.during(&format!("save volume {}", volume.name));
+                    if writer.has_failed() {
+                        return Err(failure);
+                    }
                     progress.flaw(failure.message.clone());
                     progress.defer(failure);
                 }
             }
         }
-        saved
+        Ok(saved)
     }
 
     /// `None` for a volume that has no file, or no longer exists.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::simulation::{Plant, planted};
 use base::{GroupId, Millis, Mono};
 use engine::{Request, Target};
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt};
 use metadata::Metadata;
 use metadata::links::{LinkPhase, LinkStep};
 use parking_lot::Mutex;
@@ -245,6 +245,9 @@ impl Controller<'_> {
         let unlisted = self.readers.values().filter(|group| !listed.contains(&group.name)).cloned();
         groups.extend(unlisted.map(|group| SourceGroup { coordinator: None, has_members: true, ..group }));
         groups.sort_by(|a, b| a.name.cmp(&b.name));
+        if let Err(failure) = self.copy_unjoined_groups(&groups).await {
+            found.failures.push(format!("settings of groups: {failure}"));
+        }
         // A group with members prevents the promotion anyway, unless it reads only other topics.
         let copies = Vec::from_iter(
             groups.iter().map(|group| self.link.copy_positions(state, group, ends, is_final && !group.has_members)),
@@ -272,6 +275,14 @@ impl Controller<'_> {
                 Err(failure) => found.failures.push(format!("group {:?}: {failure}", group.name)),
             }
         }
+    }
+
+    /// A group that nobody has joined consists only of its settings.
+    async fn copy_unjoined_groups(&self, joined: &[SourceGroup]) -> Result<()> {
+        let mut names = self.link.source.configured_groups().await?;
+        names.retain(|name| joined.binary_search_by(|group| group.name.cmp(name)).is_err());
+        let copies = Vec::from_iter(names.iter().map(|name| self.link.copy_unstarted_group(name)));
+        futures::stream::iter(copies).buffered(GROUPS_AT_ONCE).try_collect().await
     }
 }
 

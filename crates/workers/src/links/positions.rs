@@ -45,6 +45,9 @@ impl Link {
         stable: bool,
     ) -> Result<Positions> {
         let mut positions = self.source.positions(group, stable).await?;
+        if group.is_share_group && positions.is_empty() && !planted(Plant::LinkDropsShareGroups) {
+            return self.copy_unstarted_group(&group.name).await.map(|()| Positions::Unrelated);
+        }
         positions.retain_mut(|position| {
             let Some(end) = ends.get(&(position.topic.clone(), position.partition)) else { return false };
             // After a forced promotion, other records get the offsets beyond the end, and the group would skip them.

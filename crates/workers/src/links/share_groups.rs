@@ -20,15 +20,11 @@ impl Link {
         group: &SourceGroup,
         positions: Vec<Position>,
     ) -> Result<Positions> {
-        let here = match self.ask_coordinator(&group.name, ShareCall::Describe.to(&group.name)).await? {
-            GroupsReply::Share(ShareReply::Described(here)) => here,
-            // If it is a consumer group here, the reset says so.
-            _ => ShareGroup::default(),
-        };
+        let here = self.share_group_here(&group.name).await?;
         // Once the group has had members here, it keeps its settings, and only moves forward.
         let is_pure_copy = here.epoch == 0;
         if is_pure_copy {
-            self.copy_group_settings(group).await?;
+            self.copy_group_settings(&group.name, true).await?;
         }
         let mut resets = BTreeMap::new();
         for Position { topic, partition, offset, metadata } in positions {
@@ -54,20 +50,34 @@ impl Link {
         }
     }
 
-    async fn copy_group_settings(&self, group: &SourceGroup) -> Result<()> {
-        let mut settings = self.source.group_settings(group).await?;
+    /// Copies the settings of a group that has not read anything yet, because they decide where it begins.
+    pub(super) async fn copy_unstarted_group(&self, name: &str) -> Result<()> {
+        if self.share_group_here(name).await?.epoch > 0 {
+            return Ok(());
+        }
+        // The group may be meant for a topic that the link leaves out, and belong to this cluster.
+        self.copy_group_settings(name, self.record.spec.topics.is_empty()).await
+    }
+
+    async fn share_group_here(&self, name: &str) -> Result<ShareGroup> {
+        match self.ask_coordinator(name, ShareCall::Describe.to(name)).await? {
+            GroupsReply::Share(ShareReply::Described(here)) => Ok(here),
+            // If it is a consumer group here, a reset says so.
+            _ => Ok(ShareGroup::default()),
+        }
+    }
+
+    async fn copy_group_settings(&self, name: &str, replaces_own: bool) -> Result<()> {
+        let mut settings = self.source.group_settings(name).await?;
         let state = self.context.metadata();
-        let here = state.group_settings.get(&group.name);
         settings.retain(|key, value| {
-            SETTINGS.iter().any(|(known, ..)| known == key) && here.and_then(|here| here.get(key)) != Some(value)
+            let here = state.group_settings.get(name).and_then(|here| here.get(key));
+            SETTINGS.iter().any(|(known, ..)| known == key) && here.is_none_or(|here| replaces_own && here != value)
         });
         if settings.is_empty() {
             return Ok(());
         }
         let changes = settings.into_iter().map(|(key, value)| (key, Some(value))).collect();
-        self.context
-            .commit(ANSWER_WITHIN, Command::ConfigureGroup { group: group.name.clone(), changes })
-            .await
-            .map(drop)
+        self.context.commit(ANSWER_WITHIN, Command::ConfigureGroup { group: name.to_owned(), changes }).await.map(drop)
     }
 }

@@ -72,8 +72,9 @@ impl Tiers {
         self.delete(expired).await
     }
 
-    /// Compares the partition's folder with its list.
-    pub(super) async fn audit(&self, group: GroupId, status: &TierStatus) -> Result<()> {
+    /// Compares the partition's folder with its list. An orphan stays until the list has passed its records, because it may have
+    /// their only sound copy. Returns the end of those.
+    pub(super) async fn audit(&self, group: GroupId, status: &TierStatus) -> Result<Option<i64>> {
         let (files, folder) = (self.files().await?, self.folder(group));
         let mut walk = Walk::new(self, group, &status.tier, 0..i64::MAX);
         let mut inventory = Inventory::default();
@@ -82,6 +83,7 @@ impl Tiers {
         }
         let mut orphans = Vec::new();
         let mut newer = None;
+        let mut spared_below = None;
         let mut entries = files.backend().scan(&folder);
         while let Some(entry) = entries.try_next().await.map_err(failure)? {
             let Some(object) = ObjectName::parse(&entry.name).filter(|it| self.path(group, it) == entry.path) else {
@@ -97,7 +99,12 @@ impl Tiers {
             let may_be_listed = object.next > status.tier.start
                 && (planted(Plant::TierKeepsOrphans)
                     || walk.lost_pages.iter().any(|page| (page.base..page.next).contains(&object.base)));
-            if !may_be_listed && status.tier.rules_out(&object, status.term, self.recovery()) {
+            if may_be_listed || !status.tier.rules_out(&object, status.term, self.recovery()) {
+                continue;
+            }
+            if status.tier.is_on() && object.next > status.tier.end() {
+                spared_below = spared_below.max(Some(object.next));
+            } else {
                 self.delete_soon(&mut orphans, entry.path).await?;
             }
         }
@@ -113,7 +120,7 @@ impl Tiers {
             self.note_loss(group, piece);
         }
         files.backend().tidy(&folder, false).await;
-        self.delete(orphans).await
+        self.delete(orphans).await.map(|()| spared_below)
     }
 
     /// Fails if an object that was newer than the audit's status is newer than the present one too.

@@ -17,7 +17,7 @@ const STALLED_AFTER_INTERVALS: u64 = 12;
 
 impl Tiers {
     /// Returns whether the list has changed.
-    pub(super) async fn offload(&self, group: GroupId, status: &TierStatus) -> Result<bool> {
+    pub(super) async fn offload(&self, group: GroupId, status: &TierStatus, can_upload: bool) -> Result<bool> {
         let (Some(local), tier) = (status.local, &status.tier) else { return Ok(false) };
         let known_loss = self.led.lock().get(&group).and_then(|it| it.lost);
         let suspect = known_loss.filter(|lost| lost.next > local.start && lost.object.base < tier.end());
@@ -34,8 +34,8 @@ impl Tiers {
                 self.ask(group, TierRequest::Offload(local.expendable_below)).await?;
                 Ok(false)
             }
-            // Below that version the loss is only reported, and the records stay on the disks.
-            Some(lost) if self.context.metadata().cluster_version >= ClusterVersion::V6 => {
+            // Otherwise the loss is only reported, and the records stay on the disks.
+            Some(lost) if can_upload && self.context.metadata().cluster_version >= ClusterVersion::V6 => {
                 self.rewind(group, status, lost.object.base.max(local.start)).await?;
                 Ok(true)
             }

@@ -17,8 +17,12 @@ use crate::limits::TIER_OBJECT_BYTES_MAX;
 /// Records wait at most so long for their upload.
 const UPLOAD_WITHIN: u64 = 180;
 const EXPIRY_WITHIN: u64 = 60;
+/// As on the disks, a `retention.ms` of an hour or more is first applied after this time, so that it can be raised after a restore.
+const LONG_RETENTION_FIRST_AFTER: u64 = 60;
 const AUDIT_EVERY: u64 = 720;
 const AUDIT_AFTER_FAILURE: u64 = 6;
+
+const LONG_RETENTION: Millis = Millis(3_600_000);
 
 /// The wait of a small upload grows with the partition's objects, so that a slow partition does not gather millions.
 const OBJECTS_PER_INTERVAL: u64 = 200;
@@ -32,11 +36,16 @@ pub(super) struct Keeper {
     pending: Option<(i64, Mono)>,
     /// The rules, the size and the time of the last check of the retention.
     checked: Option<(Retention, (u64, u64), Mono)>,
+    long_retention_from: Mono,
     /// No object below the start of this list is left.
     collected: Tier,
     /// Other settings may lead to a copy of the store, which needs an audit.
     store: Option<metadata::tiers::TierStore>,
     audit_at: Mono,
+    /// An audit has shown that the store has nothing newer than this node knows.
+    has_audited: bool,
+    /// The last audit has left orphans, which can go once the list has reached this offset.
+    spared_below: Option<i64>,
     /// Until then, an upload of an earlier leader or a failed one may still arrive.
     late_until: Mono,
 }
@@ -49,9 +58,12 @@ impl Keeper {
             term,
             pending: None,
             checked: None,
+            long_retention_from: tiers.after(LONG_RETENTION_FIRST_AFTER),
             collected: Tier::default(),
             store: None,
             audit_at: tiers.after(0),
+            has_audited: false,
+            spared_below: None,
             late_until: tiers.after(LATE_INTERVALS),
         }
     }
@@ -71,9 +83,13 @@ impl Keeper {
                 // A full store needs the deletions, and a lost page must not stop the uploads.
                 let expired = self.expire(&status, Retention::of(&config)).await;
                 let collected = self.collect(&status).await;
-                let offloaded = self.offload(&status).await;
+                let offloaded = self.offload(&status, &config).await;
                 // After a rewind, the status is outdated.
-                let uploaded = if offloaded == Ok(true) { Ok(true) } else { self.upload(&status, &config).await };
+                let uploaded = if offloaded == Ok(true) || !self.has_audited {
+                    Ok(false)
+                } else {
+                    self.upload(&status, &config).await
+                };
                 has_uploaded = uploaded == Ok(true);
                 if uploaded.is_err() || collected.is_err() {
                     self.audit_at = self.audit_at.min(tiers.after(AUDIT_AFTER_FAILURE));
@@ -87,8 +103,9 @@ impl Keeper {
         }
     }
 
-    async fn offload(&mut self, status: &TierStatus) -> Result<bool> {
-        let has_rewound = self.tiers.offload(self.group, status).await?;
+    async fn offload(&mut self, status: &TierStatus, config: &[(String, String)]) -> Result<bool> {
+        let can_upload = Tiering::of(config).is_some_and(|tiering| tiering.uploads);
+        let has_rewound = self.tiers.offload(self.group, status, can_upload).await?;
         if has_rewound {
             self.audit_at = self.tiers.after(0);
         }
@@ -143,10 +160,14 @@ impl Keeper {
             .checked
             .is_some_and(|it| (it.0, it.1) == (retention, size) && tiers.context.elapsed(it.2).0 < pause_ms);
         let state = tiers.context.metadata();
+        if state.is_restoring(group) {
+            self.long_retention_from = tiers.after(LONG_RETENTION_FIRST_AFTER);
+        }
         if is_checked || state.is_linked(group) || state.is_restoring(group) {
             return Ok(());
         }
-        let mut expiry = Expiry::new(status, &retention);
+        let is_due = |ms: &u64| *ms < LONG_RETENTION.0 || self.long_retention_from <= tiers.after(0);
+        let mut expiry = Expiry::new(status, &Retention { ms: retention.ms.filter(is_due), ..retention });
         let mut next = expiry.pass(&status.tier.pieces);
         // Whole pieces expire also while a page cannot be read.
         while let Some(page) = next
@@ -185,12 +206,14 @@ impl Keeper {
         let has_deletions = tier.start != earlier.start;
         // Only an audit finds objects that were added and deleted since the earlier list.
         if self.audit_at <= tiers.after(0)
+            || self.spared_below.is_some_and(|offset| offset <= tier.end())
             || tier.is_on() != earlier.is_on()
             || has_deletions && tier.start >= earlier.end()
         {
             self.audit_at = if tiers.after(0) < self.late_until { self.late_until } else { tiers.after(AUDIT_EVERY) };
             let _permit = tiers.collectors.acquire().await;
-            tiers.audit(group, status).await.inspect_err(|_| self.audit_at = tiers.after(1))?;
+            self.spared_below = tiers.audit(group, status).await.inspect_err(|_| self.audit_at = tiers.after(1))?;
+            self.has_audited = true;
         } else if has_deletions {
             let _permit = tiers.collectors.acquire().await;
             tiers.delete_expired(group, &earlier, tier.start).await?;

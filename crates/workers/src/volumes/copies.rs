@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ::ports::{Hosts, VolumeFiles};
 use base::{ErrorCode, GroupId, Millis, NodeId};
 use compute::{VolumeChange, VolumeRecord, VolumeStep, VolumeWork};
 use futures::future::join;
@@ -128,14 +129,19 @@ impl Copier {
         }
         let is_long = !matches!(work.task.change, VolumeChange::Create { .. });
         let _turn = if is_long { self.turns.acquire().await.ok() } else { None };
-        let seen = self.observe_nodes(work).await;
+        let mut seen = self.observe_nodes(work).await;
         let id = self.step(work, VolumeStep::Draft(self.context.me())).await?;
         let draft =
             |state: &Metadata| state.volumes.get(&work.volume.name)?.draft.clone().filter(|draft| draft.id == id);
         let superseded = || Failure::new(ErrorCode::StaleEpoch, "another attempt has begun");
         let groups = draft(&self.context.metadata()).ok_or_else(superseded)?.groups;
         if let Some(&target) = groups.first() {
-            room::check(&self.context.metadata(), &seen, source_of(work), target)?;
+            let nodes = self.context.metadata().partitions.get(&target).map(|it| it.nodes()).unwrap_or_default();
+            seen.extend(
+                observe(&self.services, nodes.into_iter().filter(|node| !seen.contains_key(node)).collect()).await,
+            );
+            let data_mib = self.data_mib(work, &seen).await;
+            room::check(&self.context.metadata(), &seen, data_mib, target)?;
         }
         let watch = async {
             self.context.until(|state| draft(state).is_none()).await;
@@ -153,6 +159,17 @@ impl Copier {
             false => state.nodes.keys().copied().collect(),
         };
         observe(&self.services, nodes).await
+    }
+
+    /// How much a task copies to each replica, as far as its nodes tell.
+    async fn data_mib(&self, work: &VolumeWork, seen: &BTreeMap<NodeId, Observation>) -> u64 {
+        let Some(node) = work.source.local_node().filter(|_| work.volume.is_converting()) else {
+            return seen.values().filter_map(|node| Some(node.replicas.get(&source_of(work)?)?.mib)).max().unwrap_or(0);
+        };
+        let call =
+            VolumeFiles { volume: work.source.id, snapshots: work.source.snapshots.iter().map(|it| it.id).collect() };
+        let files = <dyn Hosts>::call(&self.services, node, self.context.deadline(REQUEST_WITHIN), call).await;
+        files.into_iter().flatten().filter_map(|file| file.used_bytes).sum::<u64>() >> 20
     }
 
     async fn fill(&self, work: &VolumeWork, groups: &[GroupId]) -> Result<()> {

@@ -12,15 +12,14 @@ use crate::{Failure, Result};
 /// Guests keep at least this much for their own writes.
 const MARGIN_MIB: u64 = 16;
 
-/// Fails unless a majority of the target's nodes has room for the source. Without a source group, any room will do.
+/// Fails unless a majority of the target's nodes has room for so much.
 pub(super) fn check(
     state: &Metadata,
     seen: &BTreeMap<NodeId, Observation>,
-    source: Option<GroupId>,
+    data_mib: u64,
     target: GroupId,
 ) -> Result<()> {
-    let sizes = seen.values().filter_map(|node| Some(node.replicas.get(&source?)?.mib));
-    let needed_mib = sizes.max().unwrap_or(0) + MARGIN_MIB;
+    let needed_mib = data_mib + MARGIN_MIB;
     let nodes = state.partitions.get(&target).map(|record| record.nodes()).unwrap_or_default();
     let rooms = nodes.iter().filter_map(|node| Some((*node, seen.get(node)?.room_mib)));
     let lacking = Vec::from_iter(rooms.filter(|(_, room_mib)| *room_mib < needed_mib));

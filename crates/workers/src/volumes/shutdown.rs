@@ -62,10 +62,10 @@ impl Shutdown {
         *self.stage.lock() = Stage::StoppingGuests;
         stop_guests.await;
         *self.stage.lock() = Stage::Leaving;
-        let mut has_told = false;
+        let (mut stages, mut has_told) = (BTreeMap::new(), false);
         while context.elapsed(began) < WRITE_OUT_MAX
             && !planted(Plant::ReplicasLeaveBeforeGuests)
-            && let Some(host) = self.dependent_host(began).await
+            && let Some(host) = self.dependent_host(began, &mut stages).await
         {
             if !std::mem::replace(&mut has_told, true) {
                 tracing::info!("serving volumes to the guests of {}", context.metadata().member_name(host));
@@ -74,7 +74,8 @@ impl Shutdown {
         }
     }
 
-    async fn dependent_host(&self, began: Mono) -> Option<NodeId> {
+    /// A node that does not answer keeps its last stage. One of an older release never does, and is soon down if it stops.
+    async fn dependent_host(&self, began: Mono, stages: &mut BTreeMap<NodeId, Stage>) -> Option<NodeId> {
         let context = &self.services.context;
         let state = context.metadata();
         let writers = writers_elsewhere(&state, context.me());
@@ -82,13 +83,15 @@ impl Shutdown {
             BTreeSet::from_iter(writers.iter().flat_map(|(host, group)| group.nodes().into_iter().chain([*host])));
         let ask = |node| async move {
             if !context.is_up(node) {
-                return (node, Stage::Leaving);
+                return (node, Some(Stage::Leaving));
             }
             let stage = <dyn Hosts>::call(&self.services, node, context.deadline(ANSWER_WITHIN), GetStage).await;
-            // A node of an older release does not know the call, and is soon down if it stops.
-            (node, stage.unwrap_or(Stage::Running))
+            (node, stage.ok())
         };
-        let stages = BTreeMap::from_iter(join_all(nodes.into_iter().map(ask)).await);
+        for (node, told) in join_all(nodes.into_iter().map(ask)).await {
+            let known = stages.entry(node).or_insert(Stage::Running);
+            *known = told.unwrap_or(*known);
+        }
         let is_early = context.elapsed(began) < TOGETHER_WITHIN;
         let depends = |(host, group): &&(NodeId, &PartitionRecord)| {
             let voters = Vec::from_iter(group.replicas.iter().filter(|it| it.voter).map(|it| stages[&it.node]));

@@ -48,9 +48,10 @@ fn decide(
     is_up: impl Fn(NodeId) -> bool,
 ) -> Vec<Command> {
     let (group, plan) = (record.group, state.replica_plan(record));
-    let soundness = |replica: &ReplicaRecord| Some(seen.get(&replica.node)?.replicas.get(&group)?.is_sound);
-    let is_sound = |replica: &ReplicaRecord| replica.voter && soundness(replica) == Some(true);
-    let is_useless = |replica: &ReplicaRecord| !is_up(replica.node) || soundness(replica) == Some(false);
+    let observed = |replica: &ReplicaRecord| seen.get(&replica.node)?.replicas.get(&group);
+    let is_sound =
+        |replica: &ReplicaRecord| replica.voter && observed(replica).is_some_and(|it| it.works && !it.is_repairing);
+    let is_useless = |replica: &ReplicaRecord| !is_up(replica.node) || observed(replica).is_some_and(|it| !it.works);
     let can_go = |spare: &&ReplicaRecord| {
         plan.keep.iter().all(is_sound)
             || is_useless(spare) && plan.keep.iter().any(is_sound)

@@ -65,6 +65,9 @@ impl StateMachine for VolumeMachine {
     fn pauses_replay(&self, replicas: &mut Replicas, group: GroupId) -> bool {
         replicas.volume_mut(group).is_some_and(|it| {
             it.is_replay_paused = it.replica.is_backed_up();
+            if it.is_replay_paused {
+                it.replica.borrow_for_backlog();
+            }
             it.is_replay_paused
         })
     }

@@ -23,7 +23,8 @@ pub(crate) fn answer(call: &Call, request: &ListConfigResourcesRequest) -> ListC
         let names: Vec<String> = match kind {
             TOPIC => view.metadata.topics.keys().cloned().collect(),
             BROKER | BROKER_LOGGER => view.brokers(|_| true).map(|broker| broker.id.to_string()).collect(),
-            CLIENT_METRICS | GROUP => Vec::new(),
+            GROUP => view.metadata.group_settings.keys().cloned().collect(),
+            CLIENT_METRICS => Vec::new(),
             _ => return response.with_error_code(ResponseError::UnsupportedVersion.code()),
         };
         for name in names {

@@ -1,12 +1,12 @@
 //! Others fill and free the disks of hosts, and an operator lives with it. Once all other users are done, the operator checks what
 //! replicated volumes do on such hosts.
 
-use base::{GroupId, NodeId};
+use base::{GroupId, Millis, NodeId};
 use compute::{Disks, VmOptions, VmPhase, VmSpec, VolumeChange, VolumeGrant, VolumeMount};
 use engine::{Reply, Request, Target};
 use futures::FutureExt;
 use futures::channel::oneshot;
-use futures::future::join_all;
+use futures::future::{Either, join_all, select};
 use metadata::{Command, Metadata, PartitionRecord};
 use ports::Core;
 use rpc::Clock;
@@ -17,13 +17,18 @@ use workers::ports::Node;
 
 use super::{Client, running_members};
 use crate::Workload;
+use crate::background::process::ProcessHandle;
 use crate::background::twins::Room;
-use crate::check::background::volumes::{CLEANABLE, ROOM, SOUND_ONES_STAY, WRITTEN_OUT};
+use crate::check::background::volumes::{CLEANABLE, FAILED_ONES_STAY, ROOM, SOUND_ONES_STAY, WRITTEN_OUT};
 use crate::time::{Nanos, ms};
 
 const NAME: &str = "crowded";
 /// A host's shutdown ends a moment after its guest.
 const SLACK: Nanos = ms(100);
+/// A guest that fills its hosts writes these blocks, so many at once. They are more than a full follower takes.
+const FLOOD_FROM: u64 = 64;
+const FLOOD_TO: u64 = 256;
+const FLOOD_BLOCKS: u64 = 2;
 
 pub async fn run(client: Client) {
     while !client.lock().calm {
@@ -50,6 +55,7 @@ pub async fn run(client: Client) {
     let replicas = operator.nodes.len().min(3);
     let group = operator.create(replicas).await;
     operator.clean_up_on_full_hosts(group).await;
+    operator.clean_up_beside_a_roomy_leader(group).await;
     if operator.nodes.len() > replicas {
         operator.leave_a_full_node(group).await;
     }
@@ -57,6 +63,7 @@ pub async fn run(client: Client) {
         operator.reduce_beside_a_full_replica(group).await;
     }
     operator.shut_down_together(group).await;
+    operator.unmount_all(group).await;
     operator.delete().await;
     client.count("volumes on full hosts judged");
 }
@@ -150,10 +157,55 @@ impl Operator<'_> {
 
     async fn clean_up_on_full_hosts(&mut self, group: GroupId) {
         fill(self.client, self.nodes.clone(), Room::Reserve);
+        self.write_as_new_guest(group).await;
+        self.free(self.nodes.clone()).await;
+    }
+
+    /// A guest writes until its followers take no more, and its successor has to get past those writes.
+    async fn clean_up_beside_a_roomy_leader(&mut self, group: GroupId) {
+        let roomy = record(&self.client.state(), group).nodes()[0];
+        let others = Vec::from_iter(self.nodes.iter().copied().filter(|node| *node != roomy));
+        self.writers += 1;
+        let grant = VolumeGrant { volume: 0, group, revision: self.writers, writes: true };
+        let (outside, filled) = (self.client.0.clone(), others.clone());
+        let flood = move |node: ProcessHandle| async move {
+            let context = &node.services.context;
+            let (volume, _) = VolumeClient::attach(context, grant, 0).await.ok()?;
+            for first in (FLOOD_FROM..FLOOD_TO).step_by(FLOOD_BLOCKS as usize) {
+                let data = vec![2; (FLOOD_BLOCKS * BLOCK_BYTES) as usize].into();
+                let write = volume.write(first..first + FLOOD_BLOCKS, data).boxed();
+                if let Either::Right(_) = select(write, outside.pause(1_000, 1_000).boxed()).await {
+                    break;
+                }
+                // The writer's loan ends with a write that finds room.
+                if first == FLOOD_FROM {
+                    outside.pause(300, 300).await;
+                    fill(&Client(outside.clone()), filled.clone(), Room::Reserve);
+                }
+            }
+            Some(())
+        };
+        self.client.on_some_node(flood).await;
+        self.write_as_new_guest(group).await;
+        self.free(others).await;
+    }
+
+    async fn write_as_new_guest(&mut self, group: GroupId) {
         self.client.with(|outside| outside.awaited.insert(CLEANABLE, "a new guest cannot write".into()));
         self.write(group, true).await;
         self.client.with(|outside| outside.awaited.remove(CLEANABLE));
-        self.free(self.nodes.clone()).await;
+    }
+
+    /// The files of all replicas are out of reach at once, so none of them can be spared.
+    async fn unmount_all(&mut self, group: GroupId) {
+        let before = record(&self.client.state(), group);
+        self.client.with(|outside| self.nodes.iter().for_each(|node| outside.host(*node).unmounted = Some(group)));
+        self.write(group, false).await;
+        self.client.pause(1_500, 1_500).await;
+        let after = record(&self.client.state(), group);
+        let is_kept = |it: &metadata::ReplicaRecord| after.replicas.contains(it);
+        let verdict = before.replicas.iter().all(is_kept).then_some(()).ok_or(format!("{before:?} became {after:?}"));
+        self.client.with(|outside| outside.check(FAILED_ONES_STAY, verdict));
     }
 
     async fn leave_a_full_node(&mut self, group: GroupId) {
@@ -191,7 +243,7 @@ impl Operator<'_> {
 
     async fn is_full(&self, node: NodeId, group: GroupId) -> bool {
         let port = self.client.lock().processes[&node].port.clone();
-        let status = port.request(Target::Here, port.now().mono.plus(base::Millis(1_000)), Request::Status).await;
+        let status = port.request(Target::Here, port.now().mono.plus(Millis(1_000)), Request::Status).await;
         let is_full = |(view, status): (&engine::GroupView, &volume::Status)| {
             view.group == group && status.trouble == Some(Trouble::Full)
         };

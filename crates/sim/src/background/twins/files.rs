@@ -20,6 +20,8 @@ pub struct Host {
     pub disk_full: bool,
     pub room: Room,
     pub lacks_store: bool,
+    /// The files of this replica are out of reach.
+    pub unmounted: Option<base::GroupId>,
 }
 
 /// What others have left of a host's disk for volumes.

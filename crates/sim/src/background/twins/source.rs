@@ -217,7 +217,11 @@ impl workers::ports::Source for Source {
         self.ask(|kafka| kafka.logs.iter().zip(0..).map(position).collect()).await
     }
 
-    async fn group_settings(&self, _: &SourceGroup) -> SourceResult<BTreeMap<String, String>> {
+    async fn configured_groups(&self) -> SourceResult<Vec<String>> {
+        self.ask(|_| vec![QUEUE.into(), "not-started".into()]).await
+    }
+
+    async fn group_settings(&self, _: &str) -> SourceResult<BTreeMap<String, String>> {
         self.ask(|_| [(QUEUE_SETTING.0.into(), QUEUE_SETTING.1.into())].into()).await
     }
 

@@ -15,6 +15,7 @@ pub const SNAPSHOTS: &str = "a snapshot is its volume at one moment";
 pub const SERVED: &str = "volumes answer, and their tasks end";
 pub const ROOM: &str = "replicas of volumes lie where there is room";
 pub const SOUND_ONES_STAY: &str = "a sound replica goes only after those that are not";
+pub const FAILED_ONES_STAY: &str = "a failed replica goes only while another one has the volume";
 pub const CLEANABLE: &str = "a new guest can write a little to a volume that has filled its hosts";
 pub const WRITTEN_OUT: &str = "replicas outlast the guests that shut down with them";
 

@@ -58,6 +58,30 @@ fn a_promoted_copy_has_the_same_offsets_positions_and_schemas() {
 
 #[test]
 #[ignore = "part of the long suite"]
+fn a_forced_promotion_keeps_a_new_queue_and_spares_the_ids_of_schemas() {
+    Folder::scenario("link-forced", |folder| {
+        let mut old = source(folder)?;
+        let new = Cluster::start(folder, 1)?;
+        let shell = shell(folder, old.kafka, &new.nodes[0])?;
+        shell.run(&format!(
+            "client $OLD create mails 1; seq 6 | kcat -b $OLD -P -t mails
+            client $OLD configure_group mailers share.auto.offset.reset=earliest
+            muster link create old --from $OLD --registry http://{}/schema-registry",
+            old.api
+        ))?;
+        shell.soon_says("same mails", "alike")?;
+        shell.soon_says("muster export", "earliest")?;
+        old.kill()?;
+        shell.run("muster link promote old --force; client $NEW share mailers mails 6")?;
+        shell.says(
+            r#"curl -fsS $MUSTER_API/schema-registry/subjects/a/versions -H 'content-type: application/json' -d '{"schema": "\"int\""}'"#,
+            ":1000001",
+        )
+    });
+}
+
+#[test]
+#[ignore = "part of the long suite"]
 fn a_standby_survives_its_nodes_and_takes_over_from_a_dead_source() {
     Folder::scenario("standby", |folder| {
         let mut old = source(folder)?;

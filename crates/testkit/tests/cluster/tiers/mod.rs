@@ -41,11 +41,11 @@ fn consumers_look_ups_and_backups_read_through_the_tier() {
         shell.fails("muster topic configure orders --config cleanup.policy=compact", "cannot be tiered")?;
         shell.fails("muster cluster configure --config log.cleanup.policy=compact", "cannot be compacted")?;
         shell.fails("muster topic configure orders --config remote.storage.enable=false", "delete.on.disable")?;
-        shell.fails("muster tier configure $PWD/another", "a complete copy")?;
         shell.run("sed s/remote.storage.enable/remote.log.delete.on.disable/ all.yaml > off.yaml")?;
         shell.fails("muster apply --yes -f off.yaml", "--allow-data-loss")?;
         shell.fails("muster tier remove", "orders keeps records")?;
         shell.soon_says("offloaded orders", "true")?;
+        shell.fails("muster tier configure $PWD/another", "a complete copy")?;
         restart(&mut cluster.nodes[0])?;
         shell
             .run(

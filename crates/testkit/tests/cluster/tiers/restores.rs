@@ -53,3 +53,20 @@ fn a_cluster_whose_store_is_lost_with_it_takes_a_new_one() {
         shell.fails("muster tier configure $PWD/third", "a complete copy")
     });
 }
+
+#[test]
+#[ignore = "part of the long suite"]
+fn old_records_stay_until_their_retention_can_be_raised() {
+    Folder::scenario("tiers-old-records", |folder| {
+        let cluster = Cluster::start(folder, 1)?;
+        let shell = shell(folder, &cluster)?;
+        shell.run(
+            "muster tier configure $PWD/store; muster topic create orders $TIERED --config retention.ms=1d
+            client $BROKERS stamp orders 1000 2000; muster backup create --store $PWD/saved
+            muster backup restore latest --store $PWD/saved --topic orders --as again",
+        )?;
+        // By then the retention has been looked at.
+        shell.soon_says("offloaded again", "true")?;
+        shell.says("muster topic configure again --config retention.ms=-1; consume again | xargs", "1000 2000")
+    });
+}

@@ -70,7 +70,7 @@ fn a_volume_that_has_filled_its_hosts_is_cleaned_after_a_restart() {
             guest 'dd if=/dev/zero of=/data/new.log bs=1M count=30 conv=fsync >/dev/null 2>&1 &'",
         )?;
         shell.soon_says("muster status || true", "restart its VM")?;
-        shell.fails("muster vm move db", "waits for space")?;
+        shell.fails("muster vm move db", "is stalled")?;
         shell.run("muster vm restart db")?;
         shell.soon_says(
             "timeout 20 $MUSTER_BIN exec db -- sh -ec 'rm -f /data/*.log; sync; wc -l </data/kept'",
