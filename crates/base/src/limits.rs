@@ -95,7 +95,7 @@ pub const KAFKA_FRAME_BYTES_MAX: usize = 100 << 20;
 pub const RECORD_BATCH_BYTES_MAX: usize = 1_048_588;
 /// Size of one record batch, whatever its topic sets.
 pub const LARGE_BATCH_BYTES_MAX: usize = 16 << 20;
-/// Producer ids from 0 up to this one are muster's own; clients may not write under them.
+/// Producer ids up to this one write the cluster's events. Other topics take them from clients, which bring them from Apache Kafka.
 pub const PRODUCER_ID_RESERVED_MAX: i64 = 1_000;
 /// Bytes of recent batches that one partition keeps in memory for consumers.
 pub const PARTITION_TAIL_BYTES: usize = 32 << 20;

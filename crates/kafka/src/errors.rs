@@ -57,7 +57,6 @@ pub(crate) fn batch(error: &BatchError) -> ResponseError {
         | BatchError::Records
         | BatchError::KeyMissing
         | BatchError::Several(_)
-        | BatchError::ReservedProducer { .. }
         | BatchError::Empty => ResponseError::InvalidRecord,
     }
 }

@@ -329,10 +329,6 @@ async fn idempotent_producers_are_answered_with_their_offset_again() {
         let request = stream::encode_batch(&[stream::Record::default()], Some(stamp)).unwrap();
         produce("t", -1, vec![(0, request)])
     };
-    // An id of muster's own, which would disturb the outbox of events.
-    let reserved = stamped(1_000, 0, 0);
-    let refused = (ResponseError::InvalidRecord.code(), -1);
-    assert_eq!(produced(&mut client, 9, &reserved).await, [refused]);
     for (epoch, sequence, expected) in [
         (1, 0, (0, 0)),
         (1, 1, (0, 1)),
@@ -341,7 +337,7 @@ async fn idempotent_producers_are_answered_with_their_offset_again() {
         (0, 2, (ResponseError::InvalidProducerEpoch.code(), -1)),
         (1, 2, (0, 2)),
     ] {
-        assert_eq!(produced(&mut client, 9, &stamped(1_001, epoch, sequence)).await, [expected], "{epoch} {sequence}");
+        assert_eq!(produced(&mut client, 9, &stamped(1, epoch, sequence)).await, [expected], "{epoch} {sequence}");
     }
 }
 
@@ -524,6 +520,7 @@ async fn metadata_never_guesses_and_makes_topics_only_if_allowed() {
             let response: MetadataResponse = client.ask(ApiKey::Metadata, version, &request).await;
             let got = &response.topics[0];
             assert_eq!((got.topic_id, got.error_code), (id, error.map_or(0, |e| e.code())), "version {version}");
+            assert!(got.name.is_some(), "Java's consumer needs a name");
         }
     }
     let none: MetadataResponse =

@@ -77,6 +77,12 @@ impl World {
             Order::Leave { .. } => self.takes_orders(node, 1) && !self.loses_another(),
             _ => self.takes_orders(node, 0),
         };
+        if possible && matches!(order, Order::Leave { .. }) {
+            let next_index = self.checks.commands.last().map_or(0, |state| state.applied) + 1;
+            for lost in self.nodes.iter().filter(|it| it.retired && !it.departed) {
+                self.checks.members.lost.entry(lost.id()).or_insert(next_index);
+            }
+        }
         if possible {
             self.nodes[node].order = Some(order);
             self.queue.after(0, Ev::Operate { node });

@@ -207,6 +207,9 @@ impl World {
         if what.contains(" MiB ") && what.contains("volume") {
             return self.warned_of_blocks(node, what);
         }
+        if what.contains("older than its log") && !self.stats.faults.contains_key("old-image") {
+            return self.fail(crate::check::background::volumes::EQUAL, format!("n{node}: {what}"));
+        }
         let damage = ["is built anew", "are lost", "repaired", "has to be rewritten", "no sound copy"]
             .iter()
             .any(|words| what.contains(words));

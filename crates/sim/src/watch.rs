@@ -61,9 +61,19 @@ impl World {
         }
     }
 
+    /// The other one of two voters then goes on alone.
+    fn has_removed_member(&self, group: GroupId) -> bool {
+        let Some(state) = self.checks.commands.last() else { return false };
+        let is_removed = |node: &base::NodeId| {
+            state.nodes.get(node).is_some_and(|it| it.lifecycle == metadata::NodeLifecycle::Removing)
+        };
+        state.partitions.get(&group).is_some_and(|record| record.nodes().iter().any(is_removed))
+    }
+
     /// A replica's role changed.
     pub fn watch_role(&mut self, node: NodeIx, group: GroupId, role: Role, term: u64) {
-        let others = role == Role::Candidate && self.voters(node, group) > 1;
+        let others =
+            role == Role::Candidate && self.voters(node, group) > 1 + usize::from(self.has_removed_member(group));
         let verdict = self.checks.contact.role((node, group), self.queue.now, (role, term), others);
         self.check("elections have a reason", verdict);
     }

@@ -83,8 +83,6 @@ pub enum BatchError {
     Several(usize),
     #[error("the request contains no record batch")]
     Empty,
-    #[error("producer id {producer_id} is reserved: clients must use the id that InitProducerId returns, above {max}", max = base::limits::PRODUCER_ID_RESERVED_MAX)]
-    ReservedProducer { producer_id: i64 },
 }
 
 /// How the records are compressed, in the order of the numbers that a header has for it.

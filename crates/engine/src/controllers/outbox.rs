@@ -15,7 +15,7 @@ use crate::origin::Internal;
 use crate::view::{Action, View};
 use crate::{Acks, Produce, Request, Target};
 
-/// The producer ids of the outbox, one per incarnation of the cluster, in turns; no client writes under them.
+/// The producer ids of the outbox, one per incarnation of the cluster, in turns. No client writes to its topic.
 const PRODUCER_IDS: std::ops::RangeInclusive<i64> = 1..=PRODUCER_ID_RESERVED_MAX;
 /// The delay after a failed publication, or before a trim that has not shown is proposed again.
 const RETRY: Millis = Millis(200);

@@ -25,8 +25,7 @@ use crate::topics::{TopicRef, Uuid, View, broker_id};
 const WRITE: i32 = 1 << AclOperation::Write as i32;
 /// "Not asked for."
 const OPERATIONS_UNKNOWN: i32 = i32::MIN;
-/// Since when a topic in the answer may have no name, because it was asked for by an unknown id.
-const NULL_NAMES_SINCE: i16 = 12;
+
 
 pub(crate) async fn answer(call: Arc<Call>, request: MetadataRequest) -> MetadataResponse {
     let wanted = wanted(&request, call.version);
@@ -41,13 +40,10 @@ pub(crate) async fn answer(call: Arc<Call>, request: MetadataRequest) -> Metadat
     let view = call.view(true);
     let operations = request.include_topic_authorized_operations;
     let visible = view.metadata.topics.values().filter(|topic| call.caller.sees(ResourceType::Topic, &topic.name));
-    let mut topics: Vec<_> = match &wanted {
+    let topics: Vec<_> = match &wanted {
         None => visible.map(|topic| describe(&call, &view, topic, operations)).collect(),
         Some(wanted) => wanted.iter().map(|topic| find(&call, &view, topic, operations, creates)).collect(),
     };
-    if call.version < NULL_NAMES_SINCE {
-        topics.iter_mut().for_each(|topic| topic.name = Some(topic.name.take().unwrap_or_default()));
-    }
     // Every node that is named has to be listed, even if it went down a moment ago: kafka-python would never ask again.
     let controller = controller(&call);
     let leaders = topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.leader_id.0);
@@ -133,10 +129,11 @@ pub(super) fn find(
 ) -> MetadataResponseTopic {
     match (view.topic(wanted), wanted) {
         (Ok(topic), _) => describe(call, view, topic, operations),
+        // The name is empty instead of null, at which Java's consumer throws and never asks again. It has old ids after a failover.
         (Err(error), TopicRef::Id(id)) => MetadataResponseTopic::default()
             .with_error_code(error.code())
             .with_topic_id(Uuid::from_bytes(id.0))
-            .with_name(None),
+            .with_name(Some(TopicName::default())),
         (Err(error), TopicRef::Name(name)) => {
             let never_made =
                 || view.metadata.check_new_name(name).is_err() || view.metadata.check_collision(name).is_err();

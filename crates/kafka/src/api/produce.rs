@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use auth::acl::ResourceType;
-use base::limits::PRODUCER_ID_RESERVED_MAX;
 use base::{ErrorCode, GroupId, Millis, Wall};
 use bytes::Bytes;
 use engine::{Acks, Produce, Reply, Request, RequestError, Target, Transactional};
@@ -300,9 +299,6 @@ fn check_batch(records: Bytes, rules: &WriteRules, wall: Wall) -> Result<(Bytes,
         return Err(BatchError::Several(batches.len() + 1));
     }
     let header = batch::check_produced(&batch)?;
-    if (0..=PRODUCER_ID_RESERVED_MAX).contains(&header.producer_id) {
-        return Err(BatchError::ReservedProducer { producer_id: header.producer_id });
-    }
     let check_records = if rules.keyed { stream::check_keyed_records } else { stream::check_records };
     let times = check_records(&header, &batch)?;
     let append_time = if rules.append_time { wall.0 } else { -1 };

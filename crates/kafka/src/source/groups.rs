@@ -117,11 +117,11 @@ impl Client {
         Ok(response.config_resources.iter().map(|group| group.resource_name.to_string()).collect())
     }
 
-    /// The settings that a group has of its own. There are none if the user may not see them.
+    /// The settings that a group has of its own. It is `None` if the user may not see them.
     ///
     /// # Errors
     /// If no broker answers.
-    pub async fn group_settings(&self, group: &str) -> SourceResult<BTreeMap<String, String>> {
+    pub async fn group_settings(&self, group: &str) -> SourceResult<Option<BTreeMap<String, String>>> {
         let resource = DescribeConfigsResource::default()
             .with_resource_type(GROUP_RESOURCE)
             .with_resource_name(group.to_owned().into())
@@ -129,12 +129,13 @@ impl Client {
         let response = self.ask_any(&DescribeConfigsRequest::default().with_resources(vec![resource]), 2).await?;
         let mut settings = BTreeMap::new();
         for result in response.results {
-            if result.error_code != ResponseError::GroupAuthorizationFailed.code() {
-                check(result.error_code)?;
+            if result.error_code == ResponseError::GroupAuthorizationFailed.code() {
+                return Ok(None);
             }
+            check(result.error_code)?;
             let own = result.configs.into_iter().filter(|setting| setting.config_source == SET_FOR_GROUP);
             settings.extend(own.filter_map(|setting| Some((setting.name.to_string(), setting.value?.to_string()))));
         }
-        Ok(settings)
+        Ok(Some(settings))
     }
 }

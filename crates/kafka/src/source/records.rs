@@ -32,7 +32,8 @@ fn unanswered() -> SourceError {
 fn fetched(data: Option<PartitionData>) -> SourceResult<Fetched> {
     let data = data.ok_or_else(unanswered)?;
     let is_out_of_range = data.error_code == ResponseError::OffsetOutOfRange.code();
-    if !is_out_of_range {
+    let is_damaged = data.error_code == ResponseError::CorruptMessage.code();
+    if !is_out_of_range && !is_damaged {
         check(data.error_code)?;
     }
     Ok(Fetched {
@@ -40,6 +41,7 @@ fn fetched(data: Option<PartitionData>) -> SourceResult<Fetched> {
         stable: data.last_stable_offset,
         end: data.high_watermark,
         is_out_of_range,
+        is_damaged,
         records: data.records.unwrap_or_default(),
         aborted: data.aborted_transactions.iter().flatten().map(|it| (it.first_offset, it.producer_id.0)).collect(),
     })

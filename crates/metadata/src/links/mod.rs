@@ -202,13 +202,19 @@ impl Metadata {
         let had = self.topics.get(name).map_or(0, |topic| topic.partitions.len());
         let knows_births = self.cluster_version >= ClusterVersion::V6;
         if self.links[link].topics.get(name).is_some_and(|it| it.source_id == source_id) {
+            // Settings that are refused must not leave partitions without their epochs.
+            if knows_births {
+                self.configure_topic(context, name, settings, false)?;
+            }
             if partitions as usize > had {
                 self.add_partitions(context, name, partitions, replication_factor)?;
                 if knows_births && let Some(linked) = self.links[link].topics.get_mut(name) {
                     linked.older_partitions.get_or_insert(had as u32);
                 }
             }
-            self.configure_topic(context, name, settings, false)?;
+            if !knows_births {
+                self.configure_topic(context, name, settings, false)?;
+            }
         } else {
             let config = Vec::from_iter(settings.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))));
             self.create_topic(

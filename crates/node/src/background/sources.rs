@@ -89,7 +89,7 @@ impl workers::ports::Source for Source {
         self.client.configured_groups().await
     }
 
-    async fn group_settings(&self, group: &str) -> SourceResult<BTreeMap<String, String>> {
+    async fn group_settings(&self, group: &str) -> SourceResult<Option<BTreeMap<String, String>>> {
         self.client.group_settings(group).await
     }
 

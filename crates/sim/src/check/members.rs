@@ -32,6 +32,8 @@ pub struct Members {
     configurations: BTreeMap<GroupId, BTreeMap<u64, Configuration>>,
     /// Changes of configurations.
     pub changes: u64,
+    /// Lost machines, each with an index of `__meta` that was committed only after their silence was plain.
+    pub lost: BTreeMap<NodeId, u64>,
 }
 
 /// Who decides.
@@ -174,6 +176,13 @@ impl Members {
         let Ok(Some(Change { before, after, basis })) = self.change(group, entry) else { return Ok(()) };
         // Of another life of the cluster, or of long ago: nobody knows what it was based on.
         let Some(state) = tables.at(basis) else { return Ok(()) };
+        let is_lost = |voter: &&ReplicaId| {
+            self.owners.get(*voter).and_then(|(_, node)| self.lost.get(node)).is_some_and(|index| *index <= basis)
+        };
+        let decides = |it: &Configuration| 2 * it.voters.iter().filter(is_lost).count() < it.voters.len();
+        if decides(&before) && !decides(&after) {
+            return Err(format!("group {group}, index {}: {after:?} needs one of {:?}", entry.index, self.lost));
+        }
         let votes = |record: &NodeRecord| before.voters.contains(&record.meta_replica);
         let wanted = match state.partitions.get(&group) {
             // A damaged one makes room on its node for its successor.

@@ -5,6 +5,8 @@ use compute::{Disks, Policy, Restart, VmDesired, VmOptions, VmPhase, VmRecord, V
 use metadata::{Command, Metadata, MoveChange, OnceKey};
 
 use crate::node::Order;
+use crate::schedule::Shot;
+use crate::time::ms;
 use crate::world::World;
 
 /// A VM. Its local volume has the same name.
@@ -47,6 +49,9 @@ fn spec(kind: Kind, state: &Metadata) -> VmSpec {
 impl World {
     pub(super) fn use_vms(&mut self, state: &Metadata) {
         let is_over = self.finale.began.is_some();
+        if !is_over {
+            self.drain_beside_an_absent_target();
+        }
         for kind in KINDS {
             let command = if self.is_doomed(kind, state) {
                 // A node that leaves gets some time to move its guests live.
@@ -59,6 +64,14 @@ impl World {
             if let Some(command) = command {
                 self.command_as_user(command);
             }
+        }
+    }
+
+    fn drain_beside_an_absent_target(&mut self) {
+        let is_absent = self.nodes.len() == 2 && self.nodes.iter().any(|it| it.core.is_none() && !it.retired);
+        if let Some(node) = self.meta_leader().filter(|_| is_absent && self.random.chance(30_000)) {
+            self.moves.spared = None;
+            self.suffer(Shot::Drain { node, lasts: ms(2_000) });
         }
     }
 

@@ -35,6 +35,8 @@ pub enum MirrorError {
     MissedTombstones,
     #[error("the source's decided records end at offset {stable}, and the copy reaches to {end}")]
     Behind { stable: i64, end: i64 },
+    #[error("the source cannot read its records at offset {0}; its own status says why")]
+    Unreadable(i64),
     #[error("the source has offsets beyond {OFFSET_MAX}")]
     Offset,
     #[error("the source's next batch cannot be copied: {0}")]
@@ -132,6 +134,11 @@ impl Cursor {
         tombstones_ms: Option<u64>,
     ) -> Result<Copied, MirrorError> {
         let from = self.mirror.end;
+        if fetched.is_damaged {
+            // What the source cannot read is not compared. The copy may be the last one of those records.
+            let was_compared = !std::mem::take(&mut self.unconfirmed).is_empty();
+            return was_compared.then(Copied::default).ok_or(MirrorError::Unreadable(self.fetch_offset()));
+        }
         if fetched.is_out_of_range && fetched.end < from {
             return Err(MirrorError::Truncated { from: fetched.end, end: from });
         }

@@ -78,6 +78,8 @@ pub struct Fetched {
     pub end: i64,
     /// The source has said that it lacks the offset. A low `end` alone may be that of a new leader that is still catching up.
     pub is_out_of_range: bool,
+    /// The source cannot read its batch at the offset. The other fields mean nothing then.
+    pub is_damaged: bool,
     /// The last batch may be cut off.
     pub records: Bytes,
     /// Each aborted transaction has its first offset and its producer here.

@@ -121,7 +121,9 @@ impl Link {
                 || topics.iter().any(|name| acl.covers(name))
         });
         let here = BTreeSet::from_iter(state.acls.iter().cloned());
-        let mut added = Vec::from_iter(wanted.difference(&here).cloned());
+        // One that is here already, as after a drill or a restore, becomes the link's too. Otherwise it could not be revoked.
+        let mut added =
+            Vec::from_iter(wanted.iter().filter(|acl| !here.contains(acl) || !link.acls.contains(acl)).cloned());
         let mut removed = Vec::from_iter(link.acls.difference(&wanted).cloned());
         // The unfit one may deny something, and without it the others would allow too much.
         added.retain(|acl| unfit.is_none() || denies(acl));

@@ -152,13 +152,13 @@ impl Mirror<'_> {
         {
             cursor.expect_all_records();
         }
-        if !planted(Plant::LinkTrustsEqualEpoch) {
+        if !planted(Plant::LinkTrustsEqualEpoch) && !planted(Plant::LinkIgnoresEpochs) {
             cursor.expect_records(self.last_records(&status).await?);
         }
         Ok(cursor)
     }
 
-    /// The records of the mirror's last batch that has some. There are none if they have left the disks.
+    /// The records of the mirror's last batch that has some.
     async fn last_records(&self, status: &MirrorStatus) -> Result<Vec<(i64, Record)>> {
         let (group, mut below) = (self.assignment.group, status.end);
         for _ in 0..EMPTY_BATCHES_MAX {

@@ -2,10 +2,10 @@
 //!
 //! A source tells only the first offset that a group has not finished. Later records that it has finished are delivered again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coordinator::share::{SETTINGS, ShareCall, ShareGroup, SharePartition, ShareReply};
-use coordinator::{CommittedOffset, GroupError, GroupsReply, TopicCommit};
+use coordinator::{CommittedOffset, GroupError, GroupsReply, GroupsRequest, TopicCommit};
 use metadata::{Command, Metadata};
 use stream::mirror::source::{Position, SourceGroup};
 
@@ -18,9 +18,15 @@ impl Link {
         &self,
         state: &Metadata,
         group: &SourceGroup,
-        positions: Vec<Position>,
+        mut positions: Vec<Position>,
     ) -> Result<Positions> {
-        let here = self.share_group_here(&group.name).await?;
+        let mut here = self.share_group_here(&group.name).await?;
+        // A drill has left this behind when its topics were deleted.
+        if here.epoch > 0 && here.members.is_empty() && here.partitions.is_empty() {
+            self.ask_coordinator(&group.name, GroupsRequest::Delete { group: group.name.clone() }).await?;
+            here = self.share_group_here(&group.name).await?;
+        }
+        positions.extend(unread_partitions(state, &positions, &here));
         // Once the group has had members here, it keeps its settings, and only moves forward.
         let is_pure_copy = here.epoch == 0;
         if is_pure_copy {
@@ -37,13 +43,21 @@ impl Link {
                 reset.partitions.insert(partition, start);
             }
         }
+        let outcome = self.reset_share_group(&group.name, resets.into_values().collect()).await?;
+        let state = self.context.metadata();
+        match state.share_settings(&group.name).dead_letter_topic.filter(|topic| !state.topics.contains_key(topic)) {
+            Some(topic) => {
+                Err(obstacle(format!("its dead-letter topic {topic} is not here; link it too, or create it")))
+            }
+            None => Ok(outcome),
+        }
+    }
+
+    async fn reset_share_group(&self, name: &str, resets: Vec<TopicCommit>) -> Result<Positions> {
         if resets.is_empty() {
             return Ok(Positions::Unchanged);
         }
-        match self
-            .ask_coordinator(&group.name, ShareCall::Reset(resets.into_values().collect()).to(&group.name))
-            .await?
-        {
+        match self.ask_coordinator(name, ShareCall::Reset(resets).to(name)).await? {
             GroupsReply::Refused(GroupError::NonEmptyGroup) => Ok(Positions::Refused),
             GroupsReply::Refused(error) => Err(obstacle(error.to_string())),
             _ => Ok(Positions::Changed),
@@ -68,16 +82,27 @@ impl Link {
     }
 
     async fn copy_group_settings(&self, name: &str, replaces_own: bool) -> Result<()> {
-        let mut settings = self.source.group_settings(name).await?;
-        let state = self.context.metadata();
-        settings.retain(|key, value| {
-            let here = state.group_settings.get(name).and_then(|here| here.get(key));
-            SETTINGS.iter().any(|(known, ..)| known == key) && here.is_none_or(|here| replaces_own && here != value)
-        });
-        if settings.is_empty() {
+        let Some(there) = self.source.group_settings(name).await? else { return Ok(()) };
+        let here = self.context.metadata().group_settings.get(name).cloned().unwrap_or_default();
+        let differs = |key: &&str| here.get(*key) != there.get(*key) && (replaces_own || !here.contains_key(*key));
+        let keys = SETTINGS.iter().map(|(key, ..)| *key).filter(differs);
+        let changes = Vec::from_iter(keys.map(|key| (key.to_owned(), there.get(key).cloned())));
+        if changes.is_empty() {
             return Ok(());
         }
-        let changes = settings.into_iter().map(|(key, value)| (key, Some(value))).collect();
         self.context.commit(ANSWER_WITHIN, Command::ConfigureGroup { group: name.to_owned(), changes }).await.map(drop)
     }
+}
+
+/// The other partitions of the topics that a group reads, as they were added while its workers were stopped. They begin at 0.
+fn unread_partitions(state: &Metadata, positions: &[Position], here: &ShareGroup) -> Vec<Position> {
+    let read = BTreeSet::from_iter(positions.iter().map(|it| (it.topic.as_str(), it.partition)));
+    let names = BTreeSet::from_iter(read.iter().map(|(name, _)| *name));
+    let topics = names.into_iter().filter_map(|name| state.topics.get(name));
+    let partitions = topics.flat_map(|topic| (0..topic.partitions.len() as i32).map(move |index| (topic, index)));
+    partitions
+        .filter(|(topic, index)| !read.contains(&(topic.name.as_str(), *index)))
+        .filter(|&(topic, index)| !here.partitions.contains_key(&SharePartition { topic_id: topic.topic_id, index }))
+        .map(|(topic, partition)| Position { topic: topic.name.clone(), partition, offset: 0, metadata: String::new() })
+        .collect()
 }

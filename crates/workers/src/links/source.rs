@@ -27,8 +27,8 @@ pub trait Source: Send + Sync {
     async fn positions(&self, group: &SourceGroup, stable: bool) -> SourceResult<Vec<Position>>;
     /// The groups that have settings, as far as the source tells.
     async fn configured_groups(&self) -> SourceResult<Vec<String>>;
-    /// The settings that a share group has of its own. There are none if the link's user may not see them.
-    async fn group_settings(&self, group: &str) -> SourceResult<BTreeMap<String, String>>;
+    /// The settings that a share group has of its own. It is `None` if the link's user may not see them.
+    async fn group_settings(&self, group: &str) -> SourceResult<Option<BTreeMap<String, String>>>;
     /// A source without an authorizer returns `None`.
     async fn acls(&self) -> SourceResult<Option<Vec<SourceResult<Acl>>>>;
     /// Waits a moment if there are no records. A throttled fetch has no results at all. The first fetch from a broker after

@@ -55,7 +55,11 @@ impl Coordinator {
         let result = members::check(&heartbeat).and_then(|()| {
             let is_full = self.is_full(view);
             let new_id = heartbeat.member_id.is_empty().then(|| self.member_ids.next(&heartbeat.client_id));
-            let (draft, live) = self.draft(view, &heartbeat.group_id, heartbeat.member_epoch == 0)?;
+            let (draft, live) = match self.draft(view, &heartbeat.group_id, heartbeat.member_epoch == 0) {
+                // The member may come from the source of a link. Clients join again after this error, and end after the other.
+                Err(GroupError::GroupIdNotFound) if heartbeat.member_epoch > 0 => Err(GroupError::UnknownMemberId),
+                found => found,
+            }?;
             draft.heartbeat(live, view.now, ticket, heartbeat, new_id, is_full)
         });
         if let Err(error) = result {

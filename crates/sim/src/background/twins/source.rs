@@ -221,8 +221,8 @@ impl workers::ports::Source for Source {
         self.ask(|_| vec![QUEUE.into(), "not-started".into()]).await
     }
 
-    async fn group_settings(&self, _: &str) -> SourceResult<BTreeMap<String, String>> {
-        self.ask(|_| [(QUEUE_SETTING.0.into(), QUEUE_SETTING.1.into())].into()).await
+    async fn group_settings(&self, _: &str) -> SourceResult<Option<BTreeMap<String, String>>> {
+        self.ask(|_| Some([(QUEUE_SETTING.0.into(), QUEUE_SETTING.1.into())].into())).await
     }
 
     async fn acls(&self) -> SourceResult<Option<Vec<SourceResult<Acl>>>> {

@@ -82,6 +82,30 @@ fn a_forced_promotion_keeps_a_new_queue_and_spares_the_ids_of_schemas() {
 
 #[test]
 #[ignore = "part of the long suite"]
+fn after_a_drill_a_queue_is_copied_with_its_rewind_and_an_added_partition() {
+    Folder::scenario("link-drill", |folder| {
+        let old = source(folder)?;
+        let new = Cluster::start(folder, 1)?;
+        let shell = shell(folder, old.kafka, &new.nodes[0])?
+            .with(&format!("there() {{ MUSTER_API={} muster \"$@\"; }}", old.api));
+        shell.run(
+            "client $OLD create mails 1; seq 6 | kcat -b $OLD -P -t mails; muster link create old --from $OLD
+            client $OLD configure_group mailers share.auto.offset.reset=earliest; client $OLD reject mailers mails 6",
+        )?;
+        shell.run("muster link promote old; seq 1 | kcat -b $NEW -P -t mails; client $NEW reject mailers mails 1")?;
+        shell.run(
+            "muster link delete old; muster topic delete mails; client $OLD configure_group mailers share.auto.offset.reset=latest
+            client $OLD grow mails 2; seq 4 | kcat -b $OLD -P -t mails -p 1; muster link create old --from $OLD",
+        )?;
+        shell.soon_says("muster group describe mailers -o json | jq -c '[.partitions[].offset]'", "[6,0]")?;
+        shell.run("there group reset mailers --topic mails --to earliest; muster link promote old")?;
+        shell.says("muster group describe mailers", "reset=latest")?;
+        shell.run("client $NEW share mailers mails 10").map(drop)
+    });
+}
+
+#[test]
+#[ignore = "part of the long suite"]
 fn a_standby_survives_its_nodes_and_takes_over_from_a_dead_source() {
     Folder::scenario("standby", |folder| {
         let mut old = source(folder)?;

@@ -80,7 +80,7 @@ fn who_joins_has_to_say_everything() {
     let unnamed = ConsumerHeartbeat { group_id: String::new(), ..ann.clone() };
     assert_eq!(world.refused(&unnamed), GroupError::InvalidGroupId);
     let unknown = ConsumerHeartbeat { member_epoch: 3, ..ann.clone() };
-    assert_eq!(world.refused(&unknown), GroupError::GroupIdNotFound);
+    assert_eq!(world.refused(&unknown), GroupError::UnknownMemberId);
     world.told(&ann);
     let unknown = ConsumerHeartbeat { member_id: "ben".into(), ..unknown };
     assert_eq!(world.refused(&unknown), GroupError::UnknownMemberId);
