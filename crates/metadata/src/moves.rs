@@ -68,14 +68,17 @@ impl Metadata {
         partition.balancing().map(|_| self.cluster_number(&BALANCE_RATE))
     }
 
-    /// Whether the group is complete and at rest, and no operator has placed it.
+    /// Whether the group is complete and at rest, and no operator has placed it. A volume stays with its snapshots.
     #[must_use]
     pub fn is_movable(&self, partition: &PartitionRecord) -> bool {
+        let is_free = |volume: &compute::VolumeRecord| {
+            volume.task.is_none() && (volume.snapshots.is_empty() || self.cluster_version < base::ClusterVersion::V6)
+        };
         (partition.assignment.is_none() || planted(Plant::BalanceMovesAssigned))
             && partition.replicas.iter().all(|it| it.voter && !it.retired && self.takes_replicas(it.node))
             && !partition.replicas.iter().any(|it| self.is_ailing(partition.group, it.node))
             && partition.replicas.len() == self.replica_target(partition)
-            && self.volume_of(partition).is_none_or(|volume| volume.task.is_none())
+            && self.volume_of(partition).is_none_or(is_free)
     }
 
     /// Whether the nodes that get a replica or the leadership can take it.

@@ -42,7 +42,7 @@ impl World {
         };
         let may_have_grace = self.nodes.len() > NODES_WITHOUT_GRACE_MAX && unfit != Unfit::Paused;
         let mut judged = groups.into_iter().filter(|group| *group != GroupId::META || !may_have_grace);
-        if let Some(group) = judged.find(|group| self.voters(node, *group) >= least) {
+        if let Some(group) = judged.find(|group| self.deciding_voters(node, *group) >= least) {
             self.fail("leaders can lead", format!("n{node} still leads group {group}; it {why}"));
         }
     }
@@ -61,7 +61,14 @@ impl World {
         }
     }
 
-    /// The other one of two voters then goes on alone.
+    /// One of two voters goes on alone once the other is being removed.
+    fn deciding_voters(&self, node: NodeIx, group: GroupId) -> usize {
+        match self.voters(node, group) {
+            2 if self.has_removed_member(group) => 1,
+            voters => voters,
+        }
+    }
+
     fn has_removed_member(&self, group: GroupId) -> bool {
         let Some(state) = self.checks.commands.last() else { return false };
         let is_removed = |node: &base::NodeId| {
@@ -72,8 +79,7 @@ impl World {
 
     /// A replica's role changed.
     pub fn watch_role(&mut self, node: NodeIx, group: GroupId, role: Role, term: u64) {
-        let others =
-            role == Role::Candidate && self.voters(node, group) > 1 + usize::from(self.has_removed_member(group));
+        let others = role == Role::Candidate && self.deciding_voters(node, group) > 1;
         let verdict = self.checks.contact.role((node, group), self.queue.now, (role, term), others);
         self.check("elections have a reason", verdict);
     }

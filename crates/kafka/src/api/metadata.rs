@@ -26,7 +26,6 @@ const WRITE: i32 = 1 << AclOperation::Write as i32;
 /// "Not asked for."
 const OPERATIONS_UNKNOWN: i32 = i32::MIN;
 
-
 pub(crate) async fn answer(call: Arc<Call>, request: MetadataRequest) -> MetadataResponse {
     let wanted = wanted(&request, call.version);
     // Until version 4 clients could not say, and meant yes.

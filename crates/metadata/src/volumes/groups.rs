@@ -118,13 +118,13 @@ impl Metadata {
         Ok(groups)
     }
 
-    /// A snapshot lies on the nodes of its volume if they can take it, so that it outlasts whatever the volume does.
+    /// A snapshot lies on the nodes of its volume if they can take it, so that it outlasts whatever the volume does. A restored volume stays there too.
     fn nodes_for_snapshot(&self, context: Context, volume: &VolumeRecord) -> Option<Vec<NodeId>> {
-        let is_snapshot = matches!(volume.change(), Some(VolumeChange::Snapshot(_)));
+        let stays = matches!(volume.change(), Some(VolumeChange::Snapshot(_) | VolumeChange::Restore(_)));
         let record = self.partitions.get(&volume.group()?)?;
         let nodes = Vec::from_iter(self.replica_plan(record).keep.iter().map(|replica| replica.node));
         let can_take = |node: &NodeId| self.can_take(*node, record) && !context.silent.contains(node);
-        (is_snapshot && self.cluster_version >= ClusterVersion::V6 && nodes.iter().all(can_take)).then_some(nodes)
+        (stays && self.cluster_version >= ClusterVersion::V6 && nodes.iter().all(can_take)).then_some(nodes)
     }
 
     /// The VMs whose guests may have a replicated volume open. Their settings may no longer name it.

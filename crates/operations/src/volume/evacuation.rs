@@ -1,27 +1,81 @@
-//! Moves the local volumes off a node. Those that share a user move together or not at all, and only to where their VMs fit.
+//! Moves the local volumes off a node. Those that share a user move together or not at all, and only to where they and their VMs fit.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::{NodeId, Wall};
 use compute::{Demand, Host, Placement, VolumeDemand, place};
 use compute::{VmDesired, VolumeChange, VolumeRecord};
+use futures::future::{join, join_all};
 use metadata::{Command, CommandEnvelope, CommandResult, Metadata};
-use ports::Ports;
-use rpc::{Call, OpError};
+use ports::{Ports, VolumeFiles, VolumeSpace};
+use rpc::{Call, OpError, human};
 
-use crate::common::{command, latest};
+use crate::common::{command, fan_out_deadline, latest};
+
+/// A copy fails when less than this is left.
+const MARGIN_BYTES: u64 = 64 << 20;
+
+/// The bytes that targets have free, and that volumes take with their snapshots. What is not known hinders nothing.
+#[derive(Default)]
+pub(super) struct Space {
+    pub free: BTreeMap<NodeId, u64>,
+    pub used: BTreeMap<u64, u64>,
+}
+
+impl Space {
+    async fn measure(call: &Call<Ports>, metadata: &Metadata, node: NodeId, targets: &[NodeId]) -> Space {
+        let (hosts, deadline) = (&call.context.hosts, fan_out_deadline(call));
+        let free = targets
+            .iter()
+            .map(|&target| async move { Some((target, hosts.call(target, deadline, VolumeSpace).await.ok()?)) });
+        let used = Vec::from_iter(metadata.volumes_on(node).map(|volume| {
+            let ask = VolumeFiles { volume: volume.id, snapshots: volume.snapshots.iter().map(|it| it.id).collect() };
+            async move {
+                let (id, files) = (ask.volume, hosts.call(node, deadline, ask).await.ok()?);
+                Some((id, files.iter().filter_map(|file| file.used_bytes).sum()))
+            }
+        }));
+        let (free, used) = join(join_all(free), join_all(used)).await;
+        Space { free: free.into_iter().flatten().collect(), used: used.into_iter().flatten().collect() }
+    }
+
+    fn left_after(
+        &self,
+        metadata: &Metadata,
+        volumes: &[&VolumeRecord],
+        target: NodeId,
+    ) -> Result<Option<u64>, String> {
+        let needed = volumes.iter().filter_map(|it| self.used.get(&it.id)).sum::<u64>();
+        match self.free.get(&target) {
+            Some(free) if *free < needed + MARGIN_BYTES => Err(format!(
+                "the move needs {}, and {} has {} free; free some space there",
+                human::mebibytes((needed + MARGIN_BYTES) >> 20),
+                metadata.member_name(target),
+                human::mebibytes(free >> 20)
+            )),
+            free => Ok(free.map(|free| free - needed)),
+        }
+    }
+}
 
 /// Returns why some volumes stay.
 pub(crate) async fn begin(call: &Call<Ports>, node: NodeId) -> Result<Vec<String>, OpError> {
     let metadata = latest(call).await?;
-    let (moves, refusals) = plan(&metadata, node, &super::create::rank_nodes(call, &metadata).await);
+    let targets = super::create::rank_nodes(call, &metadata).await;
+    let space = Space::measure(call, &metadata, node, &targets).await;
+    let (moves, refusals) = plan(&metadata, node, &targets, space);
     for order in moves {
         command(call, order).await?;
     }
     Ok(refusals)
 }
 
-pub(super) fn plan(metadata: &Metadata, node: NodeId, targets: &[NodeId]) -> (Vec<Command>, Vec<String>) {
+pub(super) fn plan(
+    metadata: &Metadata,
+    node: NodeId,
+    targets: &[NodeId],
+    mut space: Space,
+) -> (Vec<Command>, Vec<String>) {
     let mut moves = Vec::new();
     let mut refusals = Vec::new();
     let mut seen = BTreeSet::new();
@@ -39,7 +93,12 @@ pub(super) fn plan(metadata: &Metadata, node: NodeId, targets: &[NodeId]) -> (Ve
         let mut targets = targets.to_vec();
         targets.sort_by_cached_key(|target| misfits(metadata, &here, *target, &hosts));
         for target in targets.iter().filter(|target| away.iter().all(|it| it.worker() == **target)) {
-            outcome = outcome.or_else(|_| try_target(metadata, &here, *target, &mut hosts));
+            outcome = outcome.or_else(|_| {
+                let left = space.left_after(metadata, &here, *target)?;
+                let orders = try_target(metadata, &here, *target, &mut hosts)?;
+                space.free.extend(left.map(|bytes| (*target, bytes)));
+                Ok(orders)
+            });
         }
         match outcome {
             Ok(orders) => moves.extend(orders),

@@ -188,11 +188,16 @@ fn the_volumes_of_one_vm_leave_a_node_together_or_not_at_all() {
     world
         .value("vm.create", json!({ "name": "db", "volume": ["a:/a", "c:/c"], "node_label": { "ssd": "yes" } }))
         .unwrap();
-    let plan = || super::evacuation::plan(&Core::metadata(&*world), NodeId(1), &[NodeId(2)]);
+    let plan = || super::evacuation::plan(&Core::metadata(&*world), NodeId(1), &[NodeId(2)], Default::default());
     assert_eq!(plan().1[0], "volume a stays: VM db fits on no other node");
     world.value("vm.stop", json!({ "name": "db" })).unwrap();
     let task = ask(&world, "c", VolumeChange::Grow(128)).unwrap();
     assert!(plan().0.is_empty() && plan().1[0].starts_with("volume a stays: volume c is busy"), "{:?}", plan());
     finish(&world, "c", task);
     assert_eq!(plan().0.len(), 2);
+    let state = Core::metadata(&*world);
+    let used = state.volumes.values().map(|volume| (volume.id, 100 << 20)).collect();
+    let space = super::evacuation::Space { free: [(NodeId(2), 200 << 20)].into(), used };
+    let (moves, refusals) = super::evacuation::plan(&state, NodeId(1), &[NodeId(2)], space);
+    assert!(moves.is_empty() && refusals[0].contains("node2 has 200 MiB free"), "{refusals:?}");
 }

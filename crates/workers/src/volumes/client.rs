@@ -16,8 +16,10 @@ const ATTEMPT_WITHIN: Millis = Millis(5_000);
 /// A guest never gets an error for slowness.
 const FOR_GUESTS: Retry = Retry::every(Millis(2)).doubling_to(Millis(50));
 const FOR_TASKS: Retry = FOR_GUESTS.for_at_most(Millis(60_000));
-/// How long a VM from which a volume was detached may take to stop. After that it is fenced.
+/// A VM from which a volume was detached may take this long to stop. After that it is fenced.
 const RELEASED_WITHIN: Millis = Millis(120_000);
+/// While its node answers, it gets that time this often, because writing out its cache may take ten minutes.
+const RELEASE_ROUNDS_MAX: usize = 6;
 
 /// Its calls may run at the same time. They fail with `stale_epoch` once it is replaced, with `not_found` if the volume is gone,
 /// and with `corrupt` for a block that is lost.
@@ -41,8 +43,16 @@ impl VolumeClient {
     /// Waits until the volume answers, and its previous guest has ended.
     pub async fn await_available(context: &Context, grant: VolumeGrant) -> Result<()> {
         let conflicts = |other: &VolumeGrant| other.revision < grant.revision && (other.writes || grant.writes);
-        let released = context.until(|state| !state.volume_guests(grant.volume).any(|(_, other)| conflicts(other)));
-        context.timeout(RELEASED_WITHIN, released).await;
+        let holders = |state: &metadata::Metadata| {
+            let earlier = state.volume_guests(grant.volume).filter(|(_, other)| conflicts(other));
+            Vec::from_iter(earlier.filter_map(|(vm, _)| vm.reporting_node()))
+        };
+        for _ in 0..RELEASE_ROUNDS_MAX {
+            context.timeout(RELEASED_WITHIN, context.until(|state| holders(state).is_empty())).await;
+            if !holders(&context.metadata()).into_iter().any(|node| context.is_up(node)) {
+                break;
+            }
+        }
         VolumeClient { retry: FOR_GUESTS, ..VolumeClient::for_task(context, grant.group) }
             .commit(&Command::Noop)
             .await

@@ -198,6 +198,7 @@ impl Copier {
         let mut mirror = Mirror::new(&self.context, group_of(&work.source, snapshot)?, target);
         let mut copied = mirror.pass(|done, total| host.note_progress(work.task.id, done, total)).await?;
         if snapshot.is_none() {
+            self.await_detached_writers(work.source.id).await;
             for _ in 1..PASSES_MAX {
                 if copied > FEW_EXTENTS {
                     copied = mirror.pass(|_, _| {}).await?;
@@ -210,6 +211,15 @@ impl Copier {
         }
         mirror.target.commit(&Entry::Grow((work.volume.size_mib << 20) / BLOCK_BYTES)).await?;
         mirror.target.commit(&Entry::Seal).await.map(drop)
+    }
+
+    /// A guest from which the volume was detached is writing out its cache, and cannot be frozen any more.
+    async fn await_detached_writers(&self, id: u64) {
+        let have_ended = |state: &Metadata| {
+            let mut writers = state.volume_guests(id).filter(|(_, grant)| grant.writes);
+            writers.all(|(writer, _)| state.volume_users(id).any(|(user, _)| user.id == writer.id))
+        };
+        self.context.timeout(STOPPED_WITHIN, self.context.until(have_ended)).await;
     }
 
     /// The leader holds writes back meanwhile, because a guest need not cooperate.
