@@ -73,8 +73,11 @@ impl Metadata {
         // Of too many (a lost node came back) the newest goes, and first those that do not vote yet; but where two share a
         // failure domain and there is another one, one of the two.
         counted.sort_by_key(|r| (self.is_ailing(partition.group, r.node), !r.voter, r.replica));
-        let counted: Vec<_> = counted.iter().map(|r| (*r, self.domain_of(r.node))).collect();
-        let mut keep = spread(&counted, target);
+        // A sound replica does not give way to an ailing one, in whatever domain that is.
+        let sound = counted.iter().filter(|r| !self.is_ailing(partition.group, r.node)).count();
+        let with_domains = Vec::from_iter(counted[..sound].iter().map(|r| (*r, self.domain_of(r.node))));
+        let mut keep = spread(&with_domains, target);
+        keep.extend(counted[sound..].iter().take(target - keep.len()));
         keep.sort_by_key(|r| (!r.voter, r.replica));
         let enough = keep.len() >= target && !keep.is_empty();
         let others = partition.replicas.iter().filter(|r| !r.retired && !keep.contains(r));

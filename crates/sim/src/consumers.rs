@@ -293,8 +293,10 @@ impl World {
             FetchPlan::ReadLog { low, high, bytes_max, seek, .. } => {
                 let request = Request::ReadLog(ReadLog { group: read.group, low, high, bytes_max, seek });
                 // Compaction rewrites batches, and has a checker of its own.
-                let what =
-                    if self.compacted_group() == Some(read.group) { What::Other } else { What::ReadLog(read.group) };
+                let record = self.checks.commands.last().and_then(|state| state.partitions.get(&read.group));
+                let is_compacted =
+                    self.compacted_group() == Some(read.group) || record.is_some_and(|it| it.coordinates.is_some());
+                let what = if is_compacted { What::Other } else { What::ReadLog(read.group) };
                 return self.ask(owner, node, Target::Here, request, what, TIMEOUT);
             }
             _ => return self.tell(node, Event::Answered { ticket, outcome: Err(failed()) }),

@@ -124,7 +124,10 @@ impl World {
         let goes_on = |partition: &metadata::PartitionRecord| {
             let is_complete =
                 |count| count >= 2 && count == partition.replicas.len() && count == state.replica_target(partition);
-            partition.assignment.is_none()
+            // The other replica of a volume may have a rotten block.
+            let is_safe = !partition.group.is_volume() || partition.replicas.len() > 2 || !self.cfg.rots_images();
+            is_safe
+                && partition.assignment.is_none()
                 && voters(partition.group, partition.nodes()).is_some_and(|it| is_complete(it.len()))
         };
         let meta_voters = voters(GroupId::META, state.nodes.keys().copied().collect());
@@ -228,6 +231,10 @@ impl World {
             return None;
         }
         let state = self.checks.commands.last()?;
+        // The refusal says to delete such a volume, which is left of a copy whose removal has failed.
+        if let Some(failed) = state.volumes_on(node).find(|it| !dead && it.succeeded.is_none() && it.task.is_none()) {
+            return Some(Command::ChangeVolume { name: failed.name.clone(), change: compute::VolumeChange::Delete });
+        }
         let own = state.nodes.get(&node)?.successor;
         let free = |it: &SimNode| own.is_none_or(|own| own == it.id() || !state.takes_replicas(own));
         let it = with.map(|with| (with, &self.nodes[with.node])).filter(|(_, it)| stays(it) && free(it));

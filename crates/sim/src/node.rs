@@ -357,10 +357,10 @@ fn sizes(seed: u64) -> u64 {
     hash64(&[seed, 7])
 }
 
-/// Of a run's journals.
+/// Of a run's journals. The first frame of a segment lists all groups, and leaves too little of 16 KiB in a run with most workloads.
 #[must_use]
 pub fn segment_bytes(seed: u64) -> u64 {
-    (16 << 10) << (sizes(seed) % 5)
+    (32 << 10) << (sizes(seed) % 5).saturating_sub(1)
 }
 
 /// Simulated records are so small that the real thresholds would keep no segment. The nodes of a run differ, and one in four

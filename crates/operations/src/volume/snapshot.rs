@@ -1,7 +1,7 @@
 //! `volume.snapshot`: keeps a copy of what a volume holds.
 
 use compute::VolumeChange;
-use ports::Ports;
+use ports::{BACKUP_SNAPSHOT, Ports};
 use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, Typed};
 
 use super::BySnapshot;
@@ -26,5 +26,9 @@ pub(crate) fn operation() -> Operation<Ports> {
 }
 
 async fn run(call: Call<Ports>, input: BySnapshot) -> Result<Typed<Step>, OpError> {
+    if input.snapshot == BACKUP_SNAPSHOT {
+        let problem = format!("backups use the name {BACKUP_SNAPSHOT}, and delete such a snapshot");
+        return Err(OpError::invalid_argument(problem).hint("choose another name"));
+    }
     Ok(Task::begin(call, &input.name, VolumeChange::Snapshot(input.snapshot)).await?.follow())
 }

@@ -54,6 +54,7 @@ fn bad_input_changes_nothing() {
         ("grow", json!({ "name": "a", "size": "32M" }), "cannot shrink"),
         ("snapshot", json!({ "name": "a", "snapshot": "old" }), "already"),
         ("snapshot", json!({ "name": "a", "snapshot": "a/b" }), "is not a snapshot name"),
+        ("snapshot", json!({ "name": "a", "snapshot": "muster-backup" }), "backups use the name"),
         ("restore", json!({ "name": "b", "snapshot": "old" }), "has no snapshot"),
         ("clone", json!({ "name": "a", "new_name": "b" }), "exists already"),
         ("delete", json!({ "name": "x" }), "there is no volume"),

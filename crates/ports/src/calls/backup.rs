@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::HostCall;
 
+/// A backup saves a volume from a snapshot with this name. One that is found while no backup runs is deleted.
+pub const BACKUP_SNAPSHOT: &str = "muster-backup";
+
 /// A [`BackupRequest`], answered with [`BackupStep`]s until one is done. Ending the stream cancels the work.
 #[derive(Encode, Decode)]
 pub struct RunBackup(#[n(0)] pub String);

@@ -21,8 +21,8 @@ mod volume;
 
 pub use self::activity::{Activity, GetActivity, NodeLoad, Process, ProcessKind, Rank};
 pub use self::backup::{
-    BackupAction, BackupOptions, BackupRequest, BackupStep, BackupView, RestoreOptions, Restored, RunBackup,
-    StoreAccess,
+    BACKUP_SNAPSHOT, BackupAction, BackupOptions, BackupRequest, BackupStep, BackupView, RestoreOptions, Restored,
+    RunBackup, StoreAccess,
 };
 pub use self::balance::{BalanceReport, GetBalance, NodeShare};
 pub use self::disk::{DiskItem, DiskItemKind, FileUsage, GetFiles, disk_percent};

@@ -54,7 +54,11 @@ pub(super) fn show_effect(effect: &Effect) -> String {
         }
         Effect::Applied { group, entry } => {
             let Entry { index, term, kind, data } = entry;
-            format!("-> applied {group} index {index} term {term} {kind:?} #{:016x}", digest(data))
+            let content = match kind {
+                wire::EntryKind::Membership => format!("{:?}", wire::decode::<wire::MembershipChange>(data).ok()),
+                _ => format!("#{:016x}", digest(data)),
+            };
+            format!("-> applied {group} index {index} term {term} {kind:?} {content}")
         }
         Effect::Reply { id, outcome: Ok(engine::Reply::Status(_)) } => format!("-> reply {id} with a status"),
         other => format!("-> {}", shorten(format!("{other:?}"))),

@@ -6,11 +6,10 @@ use base::{ErrorCode, GroupId, Millis};
 use compute::VolumeChange;
 use futures::future::join;
 use metadata::{BACKUP_STORE_PURPOSE, BackupChange, BackupJob, BackupJobKind, BackupOutcome, Command, Metadata};
-use ports::{BackupOptions, BackupStep, StoreAccess};
+use ports::{BACKUP_SNAPSHOT, BackupOptions, BackupStep, StoreAccess};
 
 use super::create::Creation;
 use super::progress::Progress;
-use super::volumes::SNAPSHOT;
 use super::{Backups, PATIENCE};
 use crate::{Failure, Result};
 
@@ -98,10 +97,11 @@ impl Backups {
         let leads = self.context.node.leading_term(GroupId::META).is_some();
         let mut own =
             metadata.volumes.values().filter(|it| it.local_node().map_or(leads, |node| node == self.context.me()));
-        let leftover = own.find(|it| it.task.is_none() && it.snapshot(SNAPSHOT).is_some());
+        let leftover = own.find(|it| it.task.is_none() && it.snapshot(BACKUP_SNAPSHOT).is_some());
         let Some(name) = leftover.map(|volume| volume.name.clone()) else { return Ok(()) };
         if self.latest().await?.backups.job.is_none() {
-            self.commit(Command::ChangeVolume { name, change: VolumeChange::DeleteSnapshot(SNAPSHOT.into()) }).await?;
+            self.commit(Command::ChangeVolume { name, change: VolumeChange::DeleteSnapshot(BACKUP_SNAPSHOT.into()) })
+                .await?;
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use base::simulation::{Plant, planted};
 use base::{ErrorCode, Millis, NodeId};
 use compute::{VolumeChange, VolumeRecord};
 use metadata::{Command, CommandResult, Metadata};
+use ports::BACKUP_SNAPSHOT;
 
 use super::contents::SavedFile;
 use super::files::save_file;
@@ -16,8 +17,6 @@ use crate::retry::Retry;
 use crate::transfer::Source;
 use crate::{Failure, Result};
 
-/// The name of that snapshot. One that is found while no backup runs is deleted.
-pub(super) const SNAPSHOT: &str = "muster-backup";
 const CHANGE_RETRY: Retry = Retry::every(Millis(1_000)).for_at_most(PATIENCE);
 const LOOK_EVERY: Millis = Millis(100);
 
@@ -73,25 +72,25 @@ impl Backups {
         if current.succeeded.is_none() {
             return Ok(None);
         }
-        if let Some(leftover) = current.snapshot(SNAPSHOT) {
+        if let Some(leftover) = current.snapshot(BACKUP_SNAPSHOT) {
             if planted(Plant::BackupReusesOldSnapshot) {
                 let source = Source::Snapshot { volume: volume.id, snapshot: leftover.id };
                 return save_file(self.download(volume.node, source).await?, writer, progress).await.map(Some);
             }
-            self.change_volume(volume, VolumeChange::DeleteSnapshot(SNAPSHOT.into())).await?;
+            self.change_volume(volume, VolumeChange::DeleteSnapshot(BACKUP_SNAPSHOT.into())).await?;
         }
-        let Some(snapshot) = self.change_volume(volume, VolumeChange::Snapshot(SNAPSHOT.into())).await? else {
+        let Some(snapshot) = self.change_volume(volume, VolumeChange::Snapshot(BACKUP_SNAPSHOT.into())).await? else {
             return Ok(None);
         };
         progress.begin(format!("saving volume {}", volume.name));
         // It may have been converted since the backup began.
         let Some(current) = self.await_idle(volume).await? else { return Ok(None) };
-        let download = match current.snapshot(SNAPSHOT).and_then(|it| it.group) {
+        let download = match current.snapshot(BACKUP_SNAPSHOT).and_then(|it| it.group) {
             Some(group) => crate::volumes::mirror::read(&self.context, group).await?,
             None => self.download(current.node, Source::Snapshot { volume: volume.id, snapshot }).await?,
         };
         let file = save_file(download, writer, progress).await?;
-        self.change_volume(volume, VolumeChange::DeleteSnapshot(SNAPSHOT.into())).await?;
+        self.change_volume(volume, VolumeChange::DeleteSnapshot(BACKUP_SNAPSHOT.into())).await?;
         Ok(Some(file))
     }
 

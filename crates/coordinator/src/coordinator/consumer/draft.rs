@@ -8,7 +8,7 @@ use crate::coordinator::{Ticket, View};
 use crate::subscription::CONSUMER;
 use crate::{
     Assignment, ConsumerGroup, ConsumerGroupChanges, ConsumerHeartbeatReply, GroupError, GroupsReply, Joined,
-    MemberChanges,
+    MemberChanges, STATIC_MEMBER_AWAY,
 };
 
 /// A group as it is going to be once everything decided in this turn is written.
@@ -82,7 +82,7 @@ impl Draft {
         }
         self.update_target(live, view);
         for asked in mem::take(&mut self.asked) {
-            // It may have left in the meantime.
+            // It may have left in the meantime, for good or for a while.
             let reply = self.reconcile(live, view, &asked);
             self.replies.push((asked.ticket, reply.unwrap_or(GroupsReply::Refused(GroupError::UnknownMemberId))));
         }
@@ -102,7 +102,7 @@ impl Draft {
 
     fn reconcile(&mut self, live: &mut LiveConsumers, view: &View<'_>, asked: &Asked) -> Option<GroupsReply> {
         let id = &asked.member;
-        let member = self.group.member(id)?;
+        let member = self.group.member(id).filter(|member| member.current.member_epoch != STATIC_MEMBER_AWAY)?;
         let next = reconcile::next(&self.group, member, asked.owned.as_ref());
         let deadline = view.now.mono.plus(millis(member.metadata.rebalance_timeout_ms));
         let reply = match asked.by {

@@ -7,6 +7,7 @@ use base::{ErrorCode, GroupId, Now, Wall};
 use coordinator::Marker;
 use journal::ReadError;
 use multiraft::{Proposal, ProposeError, Proposed};
+use stream::batch::BatchError;
 use stream::{ActiveProducer, Partition, StageError};
 use wire::{Entry, EntryKind};
 
@@ -57,7 +58,8 @@ impl Replicas {
             let message = format!("group {group} is not a partition");
             return Err(NotTaken::ForGood(error(ErrorCode::InvalidArgument, message)));
         };
-        let staged = if self.metadata.is_restoring(group) {
+        let is_restoring = self.metadata.is_restoring(group);
+        let staged = if is_restoring {
             partition.stage_restored(&produce.batches)
         } else {
             partition.stage_in_place(&mut produce.batches, now.wall)
@@ -76,6 +78,10 @@ impl Replicas {
             }
             Err(StageError::Unverified { producer_id, epoch }) => {
                 return Err(NotTaken::Unverified { producer_id, epoch });
+            }
+            // A producer's node has heard that the restore is complete, and this one has not.
+            Err(StageError::Batch(BatchError::Attributes(_))) if is_restoring => {
+                return Err(NotTaken::ForNow(error(ErrorCode::Busy, "the partition is being restored")));
             }
             Err(refused) => {
                 let code = refused.code().unwrap_or(ErrorCode::Internal);

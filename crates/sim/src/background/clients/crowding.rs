@@ -198,18 +198,26 @@ impl Operator<'_> {
 
     /// The files of all replicas are out of reach at once, so none of them can be spared.
     async fn unmount_all(&mut self, group: GroupId) {
-        let before = record(&self.client.state(), group);
+        let (client, before) = (self.client, self.at_rest(group).await);
         self.client.with(|outside| self.nodes.iter().for_each(|node| outside.host(*node).unmounted = Some(group)));
-        self.write(group, false).await;
-        self.client.pause(1_500, 1_500).await;
+        // The write makes the replicas notice. It never ends if the scrubber has been faster.
+        select(self.write(group, false).boxed(), client.pause(1_000, 1_000).boxed()).await;
+        client.pause(1_500, 1_500).await;
         let after = record(&self.client.state(), group);
         let is_kept = |it: &metadata::ReplicaRecord| after.replicas.contains(it);
         let verdict = before.replicas.iter().all(is_kept).then_some(()).ok_or(format!("{before:?} became {after:?}"));
         self.client.with(|outside| outside.check(FAILED_ONES_STAY, verdict));
     }
 
+    /// Returns the group's record once no replica is moving.
+    async fn at_rest(&self, group: GroupId) -> PartitionRecord {
+        let replicas = usize::from(self.client.state().volumes[NAME].next_replicas());
+        self.await_settled(group, ROOM, |it| it.replicas.len() == replicas).await;
+        record(&self.client.state(), group)
+    }
+
     async fn leave_a_full_node(&mut self, group: GroupId) {
-        let holders = record(&self.client.state(), group).nodes();
+        let holders = self.at_rest(group).await.nodes();
         let full = holders[self.client.below(holders.len() as u64) as usize];
         fill(self.client, [full], Room::None);
         self.write(group, false).await;
@@ -218,7 +226,7 @@ impl Operator<'_> {
     }
 
     async fn reduce_beside_a_full_replica(&mut self, group: GroupId) {
-        let mut replicas = record(&self.client.state(), group).replicas;
+        let mut replicas = self.at_rest(group).await.replicas;
         replicas.sort_by_key(|it| it.replica);
         let full = replicas.remove(0).node;
         fill(self.client, [full], Room::None);
@@ -262,7 +270,7 @@ impl Operator<'_> {
             .await;
         // All nodes learn of it.
         client.pause(500, 500).await;
-        let host = host(&client.state());
+        let (host, holders) = (host(&client.state()), record(&client.state(), group).nodes());
         let stop = |node: NodeId| async move {
             client.pause(0, 1_000).await;
             let (process, outside) = (client.lock().processes[&node].clone(), client.0.clone());
@@ -273,11 +281,13 @@ impl Operator<'_> {
             (node, client.lock().now)
         };
         let ends = std::collections::BTreeMap::from_iter(join_all(self.nodes.iter().copied().map(stop)).await);
-        let holders = record(&client.state(), group).nodes();
+        // The processes stay, so one may have been given a replica after its shutdown.
+        let have_moved = holders != record(&client.state(), group).nodes();
         let outlasting =
             holders.iter().filter(|node| host.is_none_or(|host| ends[*node] + SLACK >= ends[&host])).count();
-        let verdict =
-            (2 * outlasting > holders.len()).then_some(()).ok_or(format!("{holders:?} serve {host:?}: {ends:?}"));
+        let verdict = (have_moved || 2 * outlasting > holders.len())
+            .then_some(())
+            .ok_or(format!("{holders:?} serve {host:?}: {ends:?}"));
         client.with(|outside| outside.check(WRITTEN_OUT, verdict));
         let delete = Command::DeleteVm { name: NAME.into() };
         client

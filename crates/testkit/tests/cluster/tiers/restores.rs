@@ -21,7 +21,7 @@ fn a_topic_that_is_larger_than_the_disk_is_uploaded_during_its_restore() {
         let bucket = TierBucket::start(&shell(folder, &cluster)?)?;
         let shell = bucket.shell.with("STORE=\"--store $PWD/saved --passphrase-file phrase\"");
         shell.run(
-            "echo made up > phrase; muster topic create orders $TIERED; fill orders 600
+            "echo a made-up passphrase > phrase; muster topic create orders $TIERED; fill orders 600
             dump orders | md5sum > expected; muster backup create $STORE",
         )?;
         cluster.nodes[0].kill()?;

@@ -70,7 +70,8 @@ fn a_volume_that_has_filled_its_hosts_is_cleaned_after_a_restart() {
             guest 'dd if=/dev/zero of=/data/new.log bs=1M count=30 conv=fsync >/dev/null 2>&1 &'",
         )?;
         shell.soon_says("muster status || true", "restart its VM")?;
-        shell.fails("muster vm move db", "is stalled")?;
+        // The alert comes before the nodes have reported, so a first move may begin. It must not be in the way either.
+        shell.soon_says("muster vm move db --cancel || true; muster vm move db 2>&1 || true", "is stalled")?;
         shell.run("muster vm restart db")?;
         shell.soon_says(
             "timeout 20 $MUSTER_BIN exec db -- sh -ec 'rm -f /data/*.log; sync; wc -l </data/kept'",

@@ -25,6 +25,22 @@ fn its_partitions_wait_for_it() {
 }
 
 #[test]
+fn a_heartbeat_that_has_waited_does_not_undo_its_leaving() {
+    let mut world = World::new();
+    let mut ann = machine("ann");
+    world.settle(&mut [&mut ann]);
+    world.log_is_slow = true;
+    let leave = ConsumerHeartbeat { member_epoch: STATIC_MEMBER_AWAY, ..ann.next_heartbeat() };
+    let rejoin = ConsumerHeartbeat { member_epoch: 0, ..machine("ann").next_heartbeat() };
+    for heartbeat in [reader("ben").next_heartbeat(), rejoin, leave] {
+        world.ask(GroupsRequest::ConsumerHeartbeat(Box::new(heartbeat)));
+    }
+    world.log_is_slow = false;
+    world.apply();
+    world.beat(&mut machine("ann again")).expect("its place is free");
+}
+
+#[test]
 fn its_partitions_wait_no_longer_than_a_session() {
     let mut world = World::new();
     let (mut ann, mut ben) = (machine("ann"), reader("ben"));
