@@ -1,14 +1,14 @@
 //! The state machine of `__meta`, command by command.
 
 use base::{
-    ClusterId, ClusterVersion, EndpointId, ErrorCode, GroupId, Incarnation, NodeId, SessionId, TopicId, VersionRange,
-    VmEpoch, VmId, Wall,
+    ClusterId, ClusterVersion, EndpointId, ErrorCode, GroupId, Incarnation, NodeId, ReplicaId, SessionId, TopicId,
+    VersionRange, VmEpoch, VmId, Wall,
 };
-use compute::{VmPhase, VmReport, VmReportEvent, VmSpec};
+use compute::{VmPhase, VmReport, VmReportEvent, VmSpec, VolumeChange, VolumeStep};
 use metadata::limits::{SESSION_RESULTS_MAX, SESSIONS_MAX};
 use metadata::{
-    Command, CommandEnvelope, CommandOrigin, CommandResult, EVENTS_TOPIC, Metadata, NodeLifecycle, console_topic,
-    token_hash,
+    Command, CommandEnvelope, CommandOrigin, CommandResult, EVENTS_TOPIC, Metadata, NodeCondition, NodeLifecycle,
+    ReplicaRecord, console_topic, token_hash,
 };
 use wire::{Member, NodeAddress};
 
@@ -631,8 +631,8 @@ fn the_version_rises_when_every_member_can_it_and_never_goes_back() {
     assert_eq!(cluster.state.next_version(), Some(ClusterVersion(3)));
 }
 
-/// Nodes in these zones (`-`: none), and where a partition of a topic with that factor is born.
-fn check_birth(zones: &str, factor: Option<u16>, expect: &str) {
+/// Nodes in these zones (`-`: none).
+fn in_zones(zones: &str) -> Cluster {
     let mut cluster = Cluster::new();
     for n in 2..=zones.len() as u8 {
         cluster.join(n);
@@ -642,6 +642,12 @@ fn check_birth(zones: &str, factor: Option<u16>, expect: &str) {
         let member = Member { node: NodeId(u64::from(n)), labels, ..member(n) };
         assert_eq!(cluster.apply(Command::UpdateNode { member }), CommandResult::Done);
     }
+    cluster
+}
+
+/// Checks where a partition of a topic with that factor is born.
+fn check_birth(zones: &str, factor: Option<u16>, expect: &str) {
+    let mut cluster = in_zones(zones);
     let CommandResult::TopicCreated { groups, .. } = cluster.apply(topic("t", factor)) else { panic!("no topic") };
     for group in groups {
         let nodes = cluster.state.partitions[&group].replicas.iter().map(|r| r.node.0 as usize - 1);
@@ -649,6 +655,28 @@ fn check_birth(zones: &str, factor: Option<u16>, expect: &str) {
         born.sort_unstable();
         assert_eq!(born.into_iter().collect::<String>(), expect, "{factor:?} of {zones}");
     }
+}
+
+#[test]
+fn a_sound_replica_of_a_volume_does_not_give_way_to_a_full_one_in_another_zone() {
+    let mut cluster = in_zones("aabc");
+    cluster.state.cluster_version = ClusterVersion::V6;
+    let change = VolumeChange::Create { node: NodeId(1), size_mib: 16, owner: None, replicas: Some(3) };
+    cluster.apply(Command::ChangeVolume { name: "data".into(), change });
+    let task = cluster.state.applied;
+    for step in [VolumeStep::Draft(NodeId(1)), VolumeStep::Adopt(task + 1)] {
+        cluster.apply(Command::AdvanceVolumeTask { name: "data".into(), task, step });
+    }
+    let group = cluster.state.volumes["data"].group().expect("it is adopted");
+    for node in [NodeId(3), NodeId(4)] {
+        let condition = NodeCondition { room_mib: Some(0), full_replicas: [(group, 1)].into(), ..Default::default() };
+        assert_eq!(cluster.apply(Command::ReportNode { node, condition }), CommandResult::Done);
+    }
+    let mut record = cluster.state.partitions[&group].clone();
+    let voter = |node| ReplicaRecord { replica: ReplicaId(node), node: NodeId(node), voter: true, retired: false };
+    record.replicas = (1..=4).map(voter).collect();
+    let kept = Vec::from_iter(cluster.state.replica_plan(&record).keep.iter().map(|it| it.node.0));
+    assert_eq!(kept, [1, 2, 3]);
 }
 
 #[test]

@@ -40,7 +40,9 @@ fn revision(state: &Metadata) -> Command {
         topics: vec![NAME.into()],
         ..Scaling::default()
     };
-    let spec = AppSpec { ready_port: Some(80), scaling: Some(Box::new(scaling)), ..AppSpec::new(vm) };
+    // A replica that has moved takes all of its drain timeout, and its node has to leave before the run ends.
+    let spec =
+        AppSpec { ready_port: Some(80), drain_timeout_ms: 5_000, scaling: Some(Box::new(scaling)), ..AppSpec::new(vm) };
     command(AppChange::Deploy {
         after: state.apps.get(NAME).map_or(0, AppRecord::last_revision),
         spec: Box::new(spec),
