@@ -17,6 +17,7 @@ use super::plan::{Plan, Planner};
 use super::progress::Progress;
 use super::requests::view;
 use super::{Backups, gaps};
+use crate::conditions::observe;
 use crate::transfer::Destination;
 use crate::{Failure, Result};
 
@@ -58,6 +59,10 @@ impl Backups {
         }
         let mut contents = Contents::of(&backup)?;
         let saved = &self.read_state(repository, &contents.state).await?;
+        if !contents.volumes.is_empty() {
+            // The plan avoids full nodes, whose last reports may be old.
+            observe(&self.services, self.context.metadata().nodes.keys().copied().collect()).await;
+        }
         let here = self.latest().await?;
         if let Some(reason) = here.too_early(saved.cluster_version) {
             return Err(Failure::new(ErrorCode::UnsupportedVersion, reason));

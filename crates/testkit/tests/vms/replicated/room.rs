@@ -83,6 +83,19 @@ fn a_volume_that_has_filled_its_hosts_is_cleaned_after_a_restart() {
 
 #[test]
 #[ignore = "part of the vms suite"]
+fn a_restore_avoids_a_host_that_has_just_been_filled() {
+    Folder::scenario("restore-room", |folder| {
+        let (_disks, _cluster, shell) = start(folder, 2)?;
+        shell.run(
+            "muster volume create data --node node2; muster backup create --store $PWD/saved
+            leave node2 -440; muster backup restore latest --store $PWD/saved --volume data --as old",
+        )?;
+        shell.says("muster volume inspect old", "node1")
+    });
+}
+
+#[test]
+#[ignore = "part of the vms suite"]
 fn a_full_file_system_is_an_alert_until_its_volume_grows() {
     Folder::scenario("full-volume", |folder| {
         let cluster = Cluster::start(folder, 1)?;
