@@ -1,8 +1,8 @@
 //! Nodes that are replaced (`node replace`): what the successor is promised.
 //!
 //! - A replica that a partition needs because a node goes is made on that node's successor, unless the successor has one
-//!   already, is not active, or cannot be heard. No other node gets it, unless it is the successor of another one that has a
-//!   replica there.
+//!   already, is not active, cannot be heard, or has no room for a volume. No other node gets it, unless it is the successor of
+//!   another one that has a replica there.
 //! - In the end the successor votes where it took the other one's place.
 //!
 //! Nothing else is promised. A successor that is named when its node goes already may come too late: perhaps it was decided
@@ -152,7 +152,8 @@ fn stands(state: &Metadata, group: GroupId, successor: NodeId, kept: bool) -> bo
     if kept {
         return partition.replicas.iter().any(|it| it.node == successor && !it.retired);
     }
-    takes_a_place(state, partition, successor) && state.replica_plan(partition).missing > 0
+    let can_work = !group.is_volume() || state.can_take(successor, partition);
+    can_work && takes_a_place(state, partition, successor) && state.replica_plan(partition).missing > 0
 }
 
 #[cfg(test)]
