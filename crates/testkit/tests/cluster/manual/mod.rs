@@ -58,6 +58,9 @@ const OTHER_ADDRESS: &str = "10.0.0.1/32";
 const HOME: &str = "/home/me";
 /// Exit status of a shell whose command was ended by Ctrl-C.
 const INTERRUPTED: i32 = 130;
+/// Lines that begin like this tell how full or how slow the machine is, which has nothing to do with a page.
+const OF_THIS_MACHINE: [&str; 3] =
+    ["alert (warning): the disk of", "muster: the node is fetching", "muster: still trying"];
 
 #[test]
 fn readme() -> anyhow::Result<()> {
@@ -419,8 +422,8 @@ impl Reader {
     /// What stands on the screen, as if the reader were at home.
     fn printed(&self, terminal: &Terminal) -> String {
         let printed = terminal.printed().replace(&self.folder.display().to_string(), HOME);
-        // How full the disk of this machine is has nothing to do with the page.
-        printed.split_inclusive('\n').filter(|line| !line.starts_with("alert (warning): the disk of")).collect()
+        let is_of_this_machine = |line: &str| OF_THIS_MACHINE.iter().any(|start| line.starts_with(start));
+        printed.split_inclusive('\n').filter(|line| !is_of_this_machine(line)).collect()
     }
 
     fn end_background(&mut self) -> anyhow::Result<()> {
