@@ -11,7 +11,7 @@ use crate::{Error, Listed, Repository, Result, Summary, file};
 /// A backup stays if either rule keeps it. The newest always does.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
-    /// So many of the newest complete ones, and the incomplete ones among them.
+    /// The number of newest complete backups to keep. Incomplete backups among them are kept too.
     pub count: u32,
     /// All that are younger, in milliseconds.
     pub age_ms: u64,

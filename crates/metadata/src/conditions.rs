@@ -112,7 +112,7 @@ impl Metadata {
         group.is_volume() && (self.is_replica_full(group, node) || is_silent()) && !planted(Plant::AilingReplicaKept)
     }
 
-    /// Whether so many voters of a volume's group are full or silent that its writes wait.
+    /// Whether a volume's writes wait because at least half of its voters are full or silent.
     #[must_use]
     pub fn is_stalled(&self, group: GroupId, is_silent: impl Fn(NodeId) -> bool) -> bool {
         let voters = self.partitions.get(&group).into_iter().flat_map(|it| &it.replicas).filter(|it| it.voter);

@@ -24,14 +24,16 @@ pub(super) struct Space {
 
 impl Space {
     async fn measure(call: &Call<Ports>, metadata: &Metadata, node: NodeId, targets: &[NodeId]) -> Space {
-        let (hosts, deadline) = (&call.context.hosts, fan_out_deadline(call));
+        let hosts = &call.context.hosts;
+        let deadline = fan_out_deadline(call);
         let free = targets
             .iter()
             .map(|&target| async move { Some((target, hosts.call(target, deadline, VolumeSpace).await.ok()?)) });
         let used = Vec::from_iter(metadata.volumes_on(node).map(|volume| {
             let ask = VolumeFiles { volume: volume.id, snapshots: volume.snapshots.iter().map(|it| it.id).collect() };
             async move {
-                let (id, files) = (ask.volume, hosts.call(node, deadline, ask).await.ok()?);
+                let id = ask.volume;
+                let files = hosts.call(node, deadline, ask).await.ok()?;
                 Some((id, files.iter().filter_map(|file| file.used_bytes).sum()))
             }
         }));

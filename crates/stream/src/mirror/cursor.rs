@@ -135,7 +135,7 @@ impl Cursor {
     ) -> Result<Copied, MirrorError> {
         let from = self.mirror.end;
         if fetched.is_damaged {
-            // What the source cannot read is not compared. The copy may be the last one of those records.
+            // The link skips comparing records that the source cannot read. It may hold their last copy.
             let was_compared = !std::mem::take(&mut self.unconfirmed).is_empty();
             return was_compared.then(Copied::default).ok_or(MirrorError::Unreadable(self.fetch_offset()));
         }

@@ -99,7 +99,8 @@ fn nothing_is_copied_until_the_source_has_shown_the_last_records_again() {
     take(&mut deleted, &Fetched { is_out_of_range: true, ..fetched(4, &[], 6) }, 0).unwrap();
     assert_eq!((deleted.is_confirmed(), deleted.fetch_offset()), (true, 4));
 
-    let (mut unreadable, damaged) = (expecting(Some("gone")), Fetched { is_damaged: true, ..Fetched::default() });
+    let mut unreadable = expecting(Some("gone"));
+    let damaged = Fetched { is_damaged: true, ..Fetched::default() };
     take(&mut unreadable, &damaged, 0).unwrap();
     assert_eq!(take(&mut unreadable, &damaged, 0).unwrap_err(), MirrorError::Unreadable(4));
 }

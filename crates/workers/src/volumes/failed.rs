@@ -22,12 +22,13 @@ impl FailedReplicas {
     pub async fn replace(&mut self, services: &Services, own: &Observation) {
         let failed = own.replicas.iter().filter(|(_, it)| it.has_failed).map(|(group, _)| *group);
         let earlier = std::mem::replace(&mut self.0, failed.collect());
-        let (context, state) = (&services.context, services.context.metadata());
+        let context = &services.context;
+        let state = context.metadata();
         for record in self.0.intersection(&earlier).filter_map(|group| state.partitions.get(group)) {
             let Some(replica) = record.replica_on(context.me()).filter(|it| !it.retired) else { continue };
             let seen = observe(services, record.nodes()).await;
             if is_dispensable(record, own.replicas[&record.group].applied, &seen) {
-                // What fails is decided again.
+                // If the command fails, the next round decides again.
                 let command = Command::ReplaceReplica { group: record.group, replica: replica.replica };
                 let _ = context.commit(COMMIT_WITHIN, command).await;
             }

@@ -62,7 +62,8 @@ impl Shutdown {
         *self.stage.lock() = Stage::StoppingGuests;
         stop_guests.await;
         *self.stage.lock() = Stage::Leaving;
-        let (mut stages, mut has_told) = (BTreeMap::new(), false);
+        let mut stages = BTreeMap::new();
+        let mut has_told = false;
         while context.elapsed(began) < WRITE_OUT_MAX
             && !planted(Plant::ReplicasLeaveBeforeGuests)
             && let Some(host) = self.dependent_host(began, &mut stages).await

@@ -30,7 +30,8 @@ pub(crate) async fn run(services: &Services, interval: Millis) {
         let state = context.metadata();
         let records = crowded.iter().filter_map(|record| state.partitions.get(&record.group));
         let commands = records.flat_map(|record| decide(&state, record, &seen, |node| context.is_up(node)));
-        // A former leader's decision must not be forwarded to the next one. What fails is decided again.
+        // A former leader's decision must not be forwarded to the next one. If a command fails, the next round
+        // decides again.
         join_all(commands.map(|command| context.request(COMMIT_WITHIN, Target::Here, Request::Command(command)))).await;
     }
 }

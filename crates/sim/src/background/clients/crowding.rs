@@ -25,7 +25,7 @@ use crate::time::{Nanos, ms};
 const NAME: &str = "crowded";
 /// A host's shutdown ends a moment after its guest.
 const SLACK: Nanos = ms(100);
-/// A guest that fills its hosts writes these blocks, so many at once. They are more than a full follower takes.
+/// A guest fills its hosts by writing this range, `FLOOD_BLOCKS` at a time. A full follower cannot take all of it.
 const FLOOD_FROM: u64 = 64;
 const FLOOD_TO: u64 = 256;
 const FLOOD_BLOCKS: u64 = 2;
@@ -167,7 +167,8 @@ impl Operator<'_> {
         let others = Vec::from_iter(self.nodes.iter().copied().filter(|node| *node != roomy));
         self.writers += 1;
         let grant = VolumeGrant { volume: 0, group, revision: self.writers, writes: true };
-        let (outside, filled) = (self.client.0.clone(), others.clone());
+        let outside = self.client.0.clone();
+        let filled = others.clone();
         let flood = move |node: ProcessHandle| async move {
             let context = &node.services.context;
             let (volume, _) = VolumeClient::attach(context, grant, 0).await.ok()?;
@@ -198,7 +199,8 @@ impl Operator<'_> {
 
     /// The files of all replicas are out of reach at once, so none of them can be spared.
     async fn unmount_all(&mut self, group: GroupId) {
-        let (client, before) = (self.client, self.at_rest(group).await);
+        let client = self.client;
+        let before = self.at_rest(group).await;
         self.client.with(|outside| self.nodes.iter().for_each(|node| outside.host(*node).unmounted = Some(group)));
         // The write makes the replicas notice. It never ends if the scrubber has been faster.
         select(self.write(group, false).boxed(), client.pause(1_000, 1_000).boxed()).await;
@@ -270,7 +272,8 @@ impl Operator<'_> {
             .await;
         // All nodes learn of it.
         client.pause(500, 500).await;
-        let (host, holders) = (host(&client.state()), record(&client.state(), group).nodes());
+        let host = host(&client.state());
+        let holders = record(&client.state(), group).nodes();
         let stop = |node: NodeId| async move {
             client.pause(0, 1_000).await;
             let (process, outside) = (client.lock().processes[&node].clone(), client.0.clone());
