@@ -342,6 +342,17 @@ pub struct ReadPartition {
     /// End at the last stable offset, and name aborted transactions. An older node has no transactions.
     #[n(5)]
     pub read_committed: Option<bool>,
+    /// See every record that was committed before the request, which takes a round to a quorum. An older node does not ask one.
+    #[n(6)]
+    pub linearizable: Option<bool>,
+}
+
+impl ReadPartition {
+    /// Reads whatever the leader has at an offset now.
+    #[must_use]
+    pub fn at(group: GroupId, offset: i64, bytes_max: u32) -> ReadPartition {
+        ReadPartition { group, offset, bytes_max, since: None, wait_ms: None, read_committed: None, linearizable: None }
+    }
 }
 
 /// What was read.

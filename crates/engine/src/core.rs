@@ -186,6 +186,7 @@ impl NodeCore {
             for answer in self.release_in_sync() {
                 self.answer_paced(answer);
             }
+            self.release_partition_reads();
             if stirred {
                 self.after_changes();
             }

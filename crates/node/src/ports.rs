@@ -201,14 +201,7 @@ pub(crate) async fn batches(
     bytes_max: u32,
     deadline: Mono,
 ) -> Result<PartitionBatches, RequestError> {
-    let request = Request::ReadPartition(ReadPartition {
-        group,
-        offset,
-        bytes_max,
-        since: None,
-        wait_ms: None,
-        read_committed: None,
-    });
+    let request = Request::ReadPartition(ReadPartition::at(group, offset, bytes_max));
     match NodeHandle::request(handle, Target::Leader(group), deadline, request).await? {
         Reply::PartitionBatches(read) => Ok(read),
         other => Err(unexpected(&other)),

@@ -61,7 +61,7 @@ pub async fn sample_at(
     deadline: Mono,
 ) -> Result<Option<(Wall, Sample)>, OpError> {
     let read = |offset, since| {
-        let request = ReadPartition { group, offset, bytes_max: 1, since, wait_ms: None, read_committed: None };
+        let request = ReadPartition { since, ..ReadPartition::at(group, offset, 1) };
         read_partition(core, deadline, request)
     };
     let ends = read(i64::MAX, Some(time.0.saturating_add(1).max(0))).await?;

@@ -219,14 +219,7 @@ impl World {
         let (home, group) = (it.home, it.group);
         let offset = it.positions.entry(group).or_default().next;
         let bytes_max = it.random.between(50, 3_000) as u32;
-        let request = Request::ReadPartition(ReadPartition {
-            group,
-            offset,
-            bytes_max,
-            since: None,
-            wait_ms: None,
-            read_committed: None,
-        });
+        let request = Request::ReadPartition(ReadPartition::at(group, offset, bytes_max));
         let what = What::ReadPartition { group, position: offset };
         self.ask(Owner::Consumer(consumer), home, Target::Leader(group), request, what, TIMEOUT);
         Read::Asked

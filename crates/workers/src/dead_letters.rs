@@ -111,7 +111,7 @@ impl Writer<'_> {
 
     /// The batch with this offset. It is `corrupt` only if the store has lost it, because damage on a disk gets repaired.
     async fn read(&self, group: GroupId, offset: i64) -> Result<Option<Bytes>> {
-        let read = ReadPartition { group, offset, bytes_max: 1, since: None, wait_ms: None, read_committed: None };
+        let read = ReadPartition::at(group, offset, 1);
         match self.context.read_partition(STATE_ANSWER_WITHIN, read).await {
             Err(failure) if failure.code == ErrorCode::Corrupt && !self.is_uploaded(group, offset).await => {
                 Err(Failure { code: ErrorCode::Busy, ..failure })

@@ -328,10 +328,7 @@ impl NodeCore {
             Request::KeepLease { lease } => self.ask_read_point(origin, OnceConfirmed::KeepLease(lease)),
             Request::RenewVms(starts) => self.ask_read_point(origin, OnceConfirmed::RenewVms(starts)),
             Request::Tasks => self.ask_driver(origin, |ticket| Effect::ListTasks { ticket }),
-            Request::ReadPartition(read) if self.replicas.is_active(read.group) => {
-                self.ask_driver(origin, |ticket| Effect::ReadPartition { ticket, read });
-            }
-            Request::ReadPartition(read) => self.answer(origin, Err(self.not_leader(read.group))),
+            Request::ReadPartition(read) => self.read_partition(origin, read),
             Request::Barrier => {
                 self.answer(origin, Err(error(ErrorCode::InvalidArgument, "a barrier is not forwarded")));
             }

@@ -16,7 +16,7 @@ use crate::core::NodeCore;
 use crate::errors::{busy, error};
 use crate::limits::{READ_POINTS_MAX, READ_ROUNDS_MAX};
 use crate::origin::Origin;
-use crate::{Outcome, Reply};
+use crate::{Effect, Outcome, ReadPartition, Reply};
 
 /// What is done once the quorum has spoken.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +38,16 @@ pub(crate) struct ReadPoints {
     next: Vec<Asker>,
     rounds: BTreeMap<u64, Vec<Asker>>,
     answers: BTreeMap<u64, Unconfirmed>,
+    partition_reads: BTreeMap<u64, PartitionRead>,
     last: u64,
+}
+
+/// A linearizable read of a partition.
+struct PartitionRead {
+    origin: Origin,
+    read: ReadPartition,
+    /// The leader's own disk may be the slowest, so the leader may still have to apply what the quorum has confirmed.
+    confirmed: Option<u64>,
 }
 
 /// What a partition's leader says, if it still leads.
@@ -59,6 +68,7 @@ impl ReadPoints {
         self.next.retain(waits);
         self.rounds.values_mut().for_each(|askers| askers.retain(waits));
         self.answers.retain(|_, it| !it.origin.is_overdue(now));
+        self.partition_reads.retain(|_, it| !it.origin.is_overdue(now));
     }
 }
 
@@ -97,6 +107,42 @@ impl NodeCore {
         }
     }
 
+    /// Hands a read to the driver, which has the records.
+    pub(super) fn read_partition(&mut self, origin: Origin, read: ReadPartition) {
+        if !self.replicas.is_active(read.group) {
+            return self.answer(origin, Err(self.not_leader(read.group)));
+        }
+        if read.linearizable != Some(true) {
+            return self.ask_driver(origin, |ticket| Effect::ReadPartition { ticket, read });
+        }
+        match self.begin_partition_round(read.group) {
+            Ok(context) => {
+                self.requests.reads.partition_reads.insert(context, PartitionRead { origin, read, confirmed: None });
+            }
+            Err(reason) => self.answer(origin, Err(self.refused(read.group, reason))),
+        }
+    }
+
+    /// Carries out the linearizable reads whose index is applied, and refuses those whose replica leads no more.
+    pub(crate) fn release_partition_reads(&mut self) {
+        let groups = &self.replicas.groups;
+        let is_due = |_: &u64, it: &mut PartitionRead| {
+            let leader = groups.get(&it.read.group).filter(|replica| replica.active);
+            leader.is_none_or(|leader| it.confirmed.is_some_and(|index| leader.applied >= index))
+        };
+        for (_, due) in self.requests.reads.partition_reads.extract_if(.., is_due).collect::<Vec<_>>() {
+            self.read_partition(due.origin, ReadPartition { linearizable: None, ..due.read });
+        }
+    }
+
+    /// Asks the partition's quorum whether this node leads. Returns the context that Raft will answer with.
+    fn begin_partition_round(&mut self, group: GroupId) -> Result<u64, ProposeError> {
+        self.requests.reads.last += 1;
+        let context = self.requests.reads.last;
+        self.replicas.raft.read_index(group, Bytes::copy_from_slice(&context.to_le_bytes()))?;
+        Ok(context)
+    }
+
     /// Answers once a quorum has confirmed that this node leads the partition: a leader that was replaced
     /// and does not know it yet lacks what its successor took, and its refusal would end a producer. Otherwise the reason
     /// why nothing is known comes back.
@@ -106,10 +152,7 @@ impl NodeCore {
         group: GroupId,
         outcome: Outcome,
     ) -> Result<(), ProposeError> {
-        let reads = &mut self.requests.reads;
-        reads.last += 1;
-        let context = reads.last;
-        self.replicas.raft.read_index(group, Bytes::copy_from_slice(&context.to_le_bytes()))?;
+        let context = self.begin_partition_round(group)?;
         self.requests.reads.answers.insert(context, Unconfirmed { group, origin, outcome });
         Ok(())
     }
@@ -135,6 +178,13 @@ impl NodeCore {
         if let Some(Unconfirmed { group, origin, outcome }) = self.requests.reads.answers.remove(&context) {
             mark_if(Mark::RefusalWithdrawn, || index.is_none() && outcome.is_err());
             return self.answer(origin, if index.is_some() { outcome } else { Err(self.not_leader(group)) });
+        }
+        if let Some(waiting) = self.requests.reads.partition_reads.remove(&context) {
+            if index.is_none() {
+                return self.answer(waiting.origin, Err(self.not_leader(waiting.read.group)));
+            }
+            self.requests.reads.partition_reads.insert(context, PartitionRead { confirmed: index, ..waiting });
+            return;
         }
         for asker in self.requests.reads.rounds.remove(&context).unwrap_or_default() {
             let outcome = match (index, asker.then) {

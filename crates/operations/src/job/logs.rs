@@ -126,14 +126,7 @@ impl Reader {
 
     /// Returns the end of the log.
     async fn read(&mut self) -> Result<i64, OpError> {
-        let read = ReadPartition {
-            group: self.group,
-            offset: self.offset,
-            bytes_max: READ_BYTES,
-            since: None,
-            wait_ms: Some(WAIT_MS),
-            read_committed: None,
-        };
+        let read = ReadPartition { wait_ms: Some(WAIT_MS), ..ReadPartition::at(self.group, self.offset, READ_BYTES) };
         let deadline = self.call.clock.now().mono.plus(REQUEST_DEADLINE_DEFAULT);
         let read = read_partition(&*self.call.context.core, deadline, read).await?;
         self.offset = self.offset.max(read.log_start_offset);

@@ -284,7 +284,7 @@ impl Reading {
         let wait_ms = (self.end == i64::MAX).then_some(WAIT.0 as u32);
         let (group, offset) = (self.group, self.next);
         let read_committed = Some(self.isolation == Isolation::ReadCommitted);
-        let read = ReadPartition { group, offset, bytes_max: READ_BYTES, since: None, wait_ms, read_committed };
+        let read = ReadPartition { wait_ms, read_committed, ..ReadPartition::at(group, offset, READ_BYTES) };
         let read = read_partition(&*self.call.context.core, asked.plus(REQUEST_DEADLINE_DEFAULT), read).await?;
         if read.batches.is_empty() {
             if clock.now().mono.since(asked) < PAUSE {

@@ -66,7 +66,7 @@ impl Position {
 
 /// Where a partition begins and ends, by the word of its leader.
 pub(crate) async fn ends(call: &Call<Ports>, group: GroupId, since: Option<i64>) -> Result<PartitionBatches, OpError> {
-    let read = ReadPartition { group, offset: i64::MAX, bytes_max: 1, since, wait_ms: None, read_committed: None };
+    let read = ReadPartition { since, ..ReadPartition::at(group, i64::MAX, 1) };
     read_partition(&*call.context.core, call.deadline, read).await
 }
 

@@ -71,14 +71,7 @@ pub(super) async fn search(call: &Call<Ports>, input: &Input) -> Result<Output, 
 /// `None` if the record was deleted meanwhile.
 async fn read(call: &Call<Ports>, groups: &[GroupId], input: &Input, hit: Hit) -> Result<Option<Match>, OpError> {
     let Some(&group) = groups.get(hit.partition as usize) else { return Ok(None) };
-    let read = ReadPartition {
-        group,
-        offset: hit.offset,
-        bytes_max: 1,
-        since: None,
-        wait_ms: None,
-        read_committed: Some(true),
-    };
+    let read = ReadPartition { read_committed: Some(true), ..ReadPartition::at(group, hit.offset, 1) };
     let read = read_partition(&*call.context.core, call.deadline, read).await?;
     let Some(batch) = read.batches.first().filter(|_| hit.offset >= read.log_start_offset) else { return Ok(None) };
     let corrupt = |error| OpError::new(ErrorCode::Corrupt, format!("cannot read offset {}: {error}", hit.offset));

@@ -73,14 +73,7 @@ async fn read_round(
 ) -> Result<Round, OpError> {
     let mut round = Round::new();
     let bytes_max = ((writers + 1) * SAMPLE_BYTES) as u32;
-    let mut request = ReadPartition {
-        group,
-        offset: 0,
-        bytes_max,
-        since: Some(step.start.max(0)),
-        wait_ms: None,
-        read_committed: None,
-    };
+    let mut request = ReadPartition { since: Some(step.start.max(0)), ..ReadPartition::at(group, 0, bytes_max) };
     // Samples arrive slightly out of order, so a few that do not belong to the round must not end it.
     let mut strays = 0;
     loop {

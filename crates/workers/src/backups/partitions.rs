@@ -25,8 +25,11 @@ impl Backups {
         isolation: Isolation,
     ) -> Result<PartitionBatches> {
         let read_committed = Some(isolation == Isolation::ReadCommitted);
-        let read = ReadPartition { group, offset, bytes_max: bytes as u32, since: None, wait_ms: None, read_committed };
-        let attempt = async || match self.ask_once(group, Request::ReadPartition(read)).await {
+        self.read_as(ReadPartition { read_committed, ..ReadPartition::at(group, offset, bytes as u32) }).await
+    }
+
+    async fn read_as(&self, read: ReadPartition) -> Result<PartitionBatches> {
+        let attempt = async || match self.ask_once(read.group, Request::ReadPartition(read)).await {
             Ok(Reply::PartitionBatches(read)) => Ok(read),
             Ok(_) => Err(Failure::unexpected_reply()),
             // Retention or compaction has replaced the file between the plan and the read.
@@ -38,9 +41,11 @@ impl Backups {
         self.retry(attempt).await
     }
 
-    /// The first offset that a partition has, and the one after its last.
+    /// The first offset that a partition has, and the one after its last. A leader that has been replaced would name too
+    /// early an end, so a quorum confirms it.
     pub(super) async fn bounds(&self, group: GroupId) -> Result<(i64, i64)> {
-        let read = self.read(group, i64::MAX, 1, Isolation::ReadUncommitted).await?;
+        let read =
+            self.read_as(ReadPartition { linearizable: Some(true), ..ReadPartition::at(group, i64::MAX, 1) }).await?;
         Ok((read.log_start_offset, read.high_watermark))
     }
 

@@ -50,8 +50,7 @@ impl Source {
 
     /// The first offset that the partition still has.
     pub async fn log_start(context: &Context, group: GroupId) -> Result<i64> {
-        let read =
-            ReadPartition { group, offset: i64::MAX, bytes_max: 1, since: None, wait_ms: None, read_committed: None };
+        let read = ReadPartition::at(group, i64::MAX, 1);
         Ok(context.read_partition(ANSWER_WITHIN, read).await?.log_start_offset)
     }
 
@@ -78,12 +77,9 @@ impl Source {
     async fn read(&mut self, context: &Context) -> Result<bool> {
         let offset = self.offset;
         let read = ReadPartition {
-            group: self.group,
-            offset,
-            bytes_max: BATCH_BYTES as u32,
-            since: None,
             wait_ms: Some(WAIT_MS),
             read_committed: Some(true),
+            ..ReadPartition::at(self.group, offset, BATCH_BYTES as u32)
         };
         let read = context.read_partition(ANSWER_WITHIN, read).await?;
         // The log's start may have moved again since these batches were read.

@@ -165,14 +165,7 @@ impl Mirror<'_> {
             if below <= status.start {
                 break;
             }
-            let read = ReadPartition {
-                group,
-                offset: below - 1,
-                bytes_max: 1,
-                since: None,
-                wait_ms: None,
-                read_committed: None,
-            };
+            let read = ReadPartition::at(group, below - 1, 1);
             let reply = match self.link.context.request(ANSWER_WITHIN, Target::Here, Request::ReadPartition(read)).await
             {
                 Err(failure) if failure.code == ErrorCode::Corrupt => break,
@@ -199,6 +192,15 @@ impl Mirror<'_> {
             .metadata()
             .partition_config(self.assignment.group)
             .and_then(|config| Compaction::of(&config));
+        if fetched.is_damaged && !cursor.is_confirmed() {
+            let source = &self.assignment.source;
+            tracing::warn!(
+                topic = source.topic,
+                partition = source.number,
+                offset = cursor.fetch_offset(),
+                "the source cannot read the last copied records, so the link cannot tell whether it still has the same"
+            );
+        }
         let copied = cursor.take(&fetched, during, compaction.map(|rules| rules.delete_retention_ms));
         let is_confirmed = cursor.is_confirmed();
         let is_held = (fetched.stable..fetched.end).contains(&cursor.fetch_offset());

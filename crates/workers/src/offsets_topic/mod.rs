@@ -108,14 +108,7 @@ impl Publisher<'_> {
 
     /// Reads the next batches of the topic, and returns whether there are more.
     async fn read_more(&mut self, metadata: &Metadata) -> Result<bool> {
-        let read = ReadPartition {
-            group: self.partition,
-            offset: self.next_offset,
-            bytes_max: RECORD_BATCH_BYTES_MAX as u32,
-            since: None,
-            wait_ms: None,
-            read_committed: None,
-        };
+        let read = ReadPartition::at(self.partition, self.next_offset, RECORD_BATCH_BYTES_MAX as u32);
         let read = self.context.read_partition(REQUEST_DEADLINE_DEFAULT, read).await?;
         for batch in &read.batches {
             for (_, record) in stream::record::decode_batch(batch)? {

@@ -17,7 +17,7 @@ pub(super) const PATIENT: Retry = Retry::every(Millis(100)).for_at_most(Millis(2
 pub(super) const ONCE: Retry = Retry::every(Millis(0)).for_at_most(Millis(0));
 
 fn at_end(group: GroupId) -> ReadPartition {
-    ReadPartition { group, offset: i64::MAX, bytes_max: 1, since: None, wait_ms: None, read_committed: Some(true) }
+    ReadPartition { read_committed: Some(true), ..ReadPartition::at(group, i64::MAX, 1) }
 }
 
 async fn ask(context: &Context, read: ReadPartition) -> Result<(PartitionBatches, Extent)> {

@@ -174,14 +174,7 @@ async fn ask(context: &Context, name: &str, request: GroupsRequest) -> Result<Gr
 async fn unread(context: &Context, group: GroupId, offset: i64) -> Result<Unread> {
     let mut unread = Unread { first: offset, end: offset };
     for bytes_max in READ_BYTES {
-        let read = ReadPartition {
-            group,
-            offset: unread.first,
-            bytes_max,
-            since: None,
-            wait_ms: None,
-            read_committed: Some(true),
-        };
+        let read = ReadPartition { read_committed: Some(true), ..ReadPartition::at(group, unread.first, bytes_max) };
         let read = context.read_partition(ANSWER_WITHIN, read).await?;
         unread.first = unread.first.max(read.log_start_offset);
         unread.end = read.stability.map_or(read.high_watermark, |it| it.last_stable_offset);

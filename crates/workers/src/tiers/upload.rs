@@ -68,12 +68,8 @@ impl<'a> Upload<'a> {
         let (mut block, mut piece) = (Block::default(), Piece::at(base));
         while piece.bytes < full * 3 / 4 && piece.next < self.status.last_stable_offset {
             let read = ReadPartition {
-                group: self.group,
-                offset: piece.next,
-                bytes_max: (full - piece.bytes) as u32,
-                since: None,
-                wait_ms: None,
                 read_committed: Some(true),
+                ..ReadPartition::at(self.group, piece.next, (full - piece.bytes) as u32)
             };
             let Reply::PartitionBatches(read) =
                 context.request(ANSWER_WITHIN, Target::Here, Request::ReadPartition(read)).await?

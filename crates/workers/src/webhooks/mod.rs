@@ -65,14 +65,7 @@ impl Sender<'_> {
     }
 
     async fn read_events(&mut self) -> Result<Vec<Value>> {
-        let read = ReadPartition {
-            group: self.context.only_partition(EVENTS_TOPIC)?,
-            offset: self.offset,
-            bytes_max: READ_BYTES,
-            since: None,
-            wait_ms: None,
-            read_committed: None,
-        };
+        let read = ReadPartition::at(self.context.only_partition(EVENTS_TOPIC)?, self.offset, READ_BYTES);
         let read = self.context.read_partition(REQUEST_DEADLINE_DEFAULT, read).await?;
         self.offset = self.offset.max(read.log_start_offset);
         let mut events = Vec::new();

@@ -111,8 +111,7 @@ async fn topics_of(
 
 async fn describe_partition(call: &Call, index: i32, known: Option<(GroupId, &Progress)>) -> DescribedPartition {
     let Some((group, progress)) = known else { return DescribedPartition { index, start: -1, lag: -1 } };
-    let read =
-        ReadPartition { group, offset: i64::MAX, bytes_max: 1, since: None, wait_ms: None, read_committed: None };
+    let read = ReadPartition::at(group, i64::MAX, 1);
     let lag = match call.request(Target::Leader(group), REQUEST_DEADLINE_DEFAULT, Request::ReadPartition(read)).await {
         Ok(Reply::PartitionBatches(read)) => progress.unfinished(read.log_start_offset..read.high_watermark),
         _ => -1,

@@ -98,7 +98,7 @@ impl<'a> Leaders<'a> {
         since: Option<i64>,
     ) -> Result<PartitionBatches, OpError> {
         let group = self.groups[partition];
-        let read = ReadPartition { group, offset, bytes_max, since, wait_ms: None, read_committed: Some(true) };
+        let read = ReadPartition { since, read_committed: Some(true), ..ReadPartition::at(group, offset, bytes_max) };
         let deadline = self.call.deadline.min(self.call.clock.now().mono.plus(READ_WITHIN));
         read_partition(&*self.call.context.core, deadline, read).await
     }

@@ -139,8 +139,7 @@ async fn insist(client: &Client, group: GroupId, request: Request) -> Reply {
 
 async fn compare(client: &Client, number: usize, group: GroupId, force: bool) {
     let mut copy = BTreeMap::new();
-    let mut read =
-        ReadPartition { group, offset: 0, bytes_max: 1 << 20, since: None, wait_ms: None, read_committed: None };
+    let mut read = ReadPartition::at(group, 0, 1 << 20);
     // This record is behind all others, so a read that lacks it comes from a former leader.
     let last = Vec::from_iter(stream::encode_batch(&[Record::default()], None));
     insist(client, group, Request::Produce(Produce { group, acks: Acks::All, batches: last.clone() })).await;

@@ -37,14 +37,7 @@ impl Client {
     /// The committed records, as far as they can be read now.
     pub(super) async fn read_all(&self, topic: &str) -> Vec<Record> {
         let group = self.state().topics[topic].partitions[0];
-        let mut read = ReadPartition {
-            group,
-            offset: 0,
-            bytes_max: 1 << 20,
-            since: None,
-            wait_ms: None,
-            read_committed: Some(true),
-        };
+        let mut read = ReadPartition { read_committed: Some(true), ..ReadPartition::at(group, 0, 1 << 20) };
         let mut records = Vec::new();
         while let Some(Reply::PartitionBatches(found)) = self.ask(group, Request::ReadPartition(read)).await
             && !found.batches.is_empty()
