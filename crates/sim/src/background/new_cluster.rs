@@ -26,10 +26,8 @@ impl World {
         // A restore writes batches that fitted the segments of the original.
         let fits = |seed: &u64| segment_bytes(*seed) >= segment_bytes(self.cfg.seed).max(128 << 10);
         let seed = (0..=!self.cfg.seed).rev().find(fits).expect("one in five seeds has the largest segments");
-        let topics = backup.before.topics.values().chain(backup.after.topics.values());
-        let factors = topics.filter_map(|topic| topic.replication_factor).map(usize::from);
         let mut cfg = SimConfig {
-            nodes: factors.fold(self.cfg.nodes, usize::max),
+            nodes: self.cfg.nodes,
             seconds: 3,
             clients: Some(0),
             workloads: [Workload::Backups].into_iter().collect(),

@@ -8,7 +8,7 @@ use base::{ErrorCode, TopicId};
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use metadata::{BackupChange, BackupJobKind, Command, ImageChange, Metadata, RestorePart};
 use ports::{BackupStep, RestoreOptions, Restored};
-use stream::topic::{Retention, is_throttle};
+use stream::topic::{Retention, is_throttle, replicas_min};
 
 use super::contents::Contents;
 use super::files::is_in_use;
@@ -144,6 +144,20 @@ impl Restore<'_> {
         self.backups.change(BackupChange::Stage(self.job, part)).await
     }
 
+    /// Leaves out what a topic asks of more nodes than there are, and says so. Returns its replication factor.
+    fn fit_to_nodes(&self, name: &str, factor: Option<u16>, config: &mut Vec<(String, String)>) -> Option<u16> {
+        let nodes = self.backups.context.metadata().staying().count();
+        let is_unmet = |setting: &mut (String, String)| replicas_min(std::slice::from_ref(setting)) > nodes;
+        for (key, value) in config.extract_if(.., is_unmet) {
+            self.progress.note(format!("topic {name} is restored without {key}={value}, which needs more nodes"));
+        }
+        let Some(unmet) = factor.filter(|factor| usize::from(*factor) > nodes) else { return factor };
+        self.progress.note(format!(
+            "topic {name} had {unmet} replicas, which needs more nodes; it gets one on each node, up to three, as nodes join"
+        ));
+        None
+    }
+
     async fn stage_objects(&self) -> Result<VolumeIds> {
         for (name, saved) in &self.plan.topics {
             let mut topic_id = TopicId::default();
@@ -151,11 +165,12 @@ impl Restore<'_> {
             let mut config = saved.record.config.clone();
             // Throttles name nodes of the old cluster.
             config.retain(|(key, _)| !is_throttle(key));
+            let replication_factor = self.fit_to_nodes(name, saved.record.replication_factor, &mut config);
             let topic = RestorePart::Topic {
                 name: name.clone(),
                 topic_id,
                 partitions: saved.partitions.len() as u32,
-                replication_factor: saved.record.replication_factor,
+                replication_factor,
                 config,
             };
             self.stage(topic).await.map_err(|it| it.during(&format!("restore topic {}", saved.record.name)))?;

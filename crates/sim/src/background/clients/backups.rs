@@ -180,10 +180,6 @@ impl Operator {
     async fn restore_topics(&mut self, backup: Option<String>) -> Result<(), RequestError> {
         for topic in TOPICS {
             let Some(original) = self.client.state().topics.get(topic).cloned() else { continue };
-            // A restore needs as many nodes as the topic has replicas.
-            if original.replication_factor.is_some_and(|it| usize::from(it) > self.client.state().staying().count()) {
-                continue;
-            }
             let (name, created_ms) = self.restore(backup.clone(), Restored::Topic(topic.to_owned())).await?;
             let restored = self.client.state().topics[&name].clone();
             self.client.acted("topics compared");

@@ -151,3 +151,21 @@ fn a_store_that_fills_up_keeps_its_earlier_backups() {
         shell.says("muster backup create $S --without-volumes --unencrypted-secrets", "is in")
     });
 }
+
+#[test]
+#[ignore = "part of the long suite"]
+fn a_cluster_of_three_is_restored_onto_one_node() {
+    Folder::scenario("backup-fewer", |folder| {
+        let cluster = Cluster::start(folder, 3)?;
+        shell(folder, &cluster.nodes[0]).run(
+            "muster topic create orders --replication-factor 3 --config min.insync.replicas=2
+            muster topic produce orders precious; muster backup create --store $PWD/store",
+        )?;
+        drop(cluster);
+        let node = new_node(folder)?;
+        let shell = shell(folder, &node);
+        let said = shell.run("muster backup restore latest --store $PWD/store 2>&1")?;
+        ensure!(said.contains("had 3 replicas") && said.contains("without min.insync.replicas=2"), "{said}");
+        shell.says("muster topic consume orders", "precious")
+    });
+}
