@@ -257,3 +257,25 @@ fn a_deleted_index_is_made_again() {
         shell.run("test $(wc -c < $(cat lost)) = $(wc -c < original)").map(drop)
     });
 }
+
+#[test]
+#[ignore = "part of the long suite"]
+fn a_lone_survivor_makes_its_index_again_and_is_then_recovered() {
+    Folder::scenario("kept-survivor", |folder| {
+        let mut cluster = Cluster::start(folder, 3)?;
+        let shell = shell_for(folder, &cluster.nodes[0]);
+        shell.run(&format!("{PREPARE}; {SEND}"))?;
+        wait_kept(&shell)?;
+        cluster.nodes.iter_mut().try_for_each(|node| node.kill())?;
+        let node = &mut cluster.nodes[0];
+        shell.run("find $D/journal -name 'archive-*[0-9]' -size -1000k | head -1 > lost; rm $(cat lost)")?;
+        shell.fails("muster recover --data-dir $D --yes", "if you start it for a minute")?;
+        node.start(&Start::Up)?;
+        shell.soon_says("test -s $(cat lost) && echo made", "made")?;
+        node.stop()?;
+        shell.run("muster recover --data-dir $D --yes")?;
+        node.start(&Start::Up)?;
+        node.wait_ready(PATIENCE)?;
+        shell.run(COMPARE).map(drop)
+    });
+}

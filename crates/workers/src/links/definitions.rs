@@ -122,8 +122,9 @@ impl Link {
         });
         let here = BTreeSet::from_iter(state.acls.iter().cloned());
         // One that is here already, as after a drill or a restore, becomes the link's too. Otherwise it could not be revoked.
-        let mut added =
-            Vec::from_iter(wanted.iter().filter(|acl| !here.contains(acl) || !link.acls.contains(acl)).cloned());
+        // A denial may be the operator's own, and the source must not lift that.
+        let is_adopted = |acl: &Acl| !denies(acl) && !link.acls.contains(acl);
+        let mut added = Vec::from_iter(wanted.iter().filter(|acl| !here.contains(acl) || is_adopted(acl)).cloned());
         let mut removed = Vec::from_iter(link.acls.difference(&wanted).cloned());
         // The unfit one may deny something, and without it the others would allow too much.
         added.retain(|acl| unfit.is_none() || denies(acl));

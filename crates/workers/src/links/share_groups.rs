@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coordinator::share::{SETTINGS, ShareCall, ShareGroup, SharePartition, ShareReply};
+use coordinator::share::{SETTINGS, ShareCall, ShareGroup, SharePartition, ShareReply, ShareSettings};
 use coordinator::{CommittedOffset, GroupError, GroupsReply, GroupsRequest, TopicCommit};
 use metadata::{Command, Metadata};
 use stream::mirror::source::{Position, SourceGroup};
@@ -45,6 +45,9 @@ impl Link {
         }
         let outcome = self.reset_share_group(&group.name, resets.into_values().collect()).await?;
         let state = self.context.metadata();
+        if let Some(Err(why)) = state.group_settings.get(&group.name).map(ShareSettings::parse) {
+            return Err(obstacle(format!("its settings do not apply here: {why}; change them at the source")));
+        }
         match state.share_settings(&group.name).dead_letter_topic.filter(|topic| !state.topics.contains_key(topic)) {
             Some(topic) => {
                 Err(obstacle(format!("its dead-letter topic {topic} is not here; link it too, or create it")))
@@ -70,7 +73,8 @@ impl Link {
             return Ok(());
         }
         // The group may be meant for a topic that the link leaves out, and belong to this cluster.
-        self.copy_group_settings(name, self.record.spec.topics.is_empty()).await
+        let spec = &self.record.spec;
+        self.copy_group_settings(name, spec.topics.is_empty() && spec.excluded.is_empty()).await
     }
 
     async fn share_group_here(&self, name: &str) -> Result<ShareGroup> {
@@ -84,13 +88,19 @@ impl Link {
     async fn copy_group_settings(&self, name: &str, replaces_own: bool) -> Result<()> {
         let Some(there) = self.source.group_settings(name).await? else { return Ok(()) };
         let here = self.context.metadata().group_settings.get(name).cloned().unwrap_or_default();
-        let differs = |key: &&str| here.get(*key) != there.get(*key) && (replaces_own || !here.contains_key(*key));
-        let keys = SETTINGS.iter().map(|(key, ..)| *key).filter(differs);
-        let changes = Vec::from_iter(keys.map(|key| (key.to_owned(), there.get(key).cloned())));
-        if changes.is_empty() {
-            return Ok(());
+        let keys = SETTINGS.iter().map(|(key, ..)| *key).filter(|key| here.get(*key) != there.get(*key));
+        let (replaced, kept): (Vec<_>, Vec<_>) = keys.partition(|key| replaces_own || !here.contains_key(*key));
+        if !replaced.is_empty() {
+            let changes = replaced.into_iter().map(|key| (key.to_owned(), there.get(key).cloned())).collect();
+            self.context.commit(ANSWER_WITHIN, Command::ConfigureGroup { group: name.to_owned(), changes }).await?;
         }
-        self.context.commit(ANSWER_WITHIN, Command::ConfigureGroup { group: name.to_owned(), changes }).await.map(drop)
+        // The value here may be an earlier copy, with which the group would begin at the wrong record.
+        match kept.into_iter().find_map(|key| Some((key, here.get(key)?, there.get(key)?))) {
+            Some((key, own, other)) => {
+                Err(obstacle(format!("its {key} is {own} here and {other} at the source; change one of them")))
+            }
+            None => Ok(()),
+        }
     }
 }
 

@@ -18,6 +18,14 @@ use crate::Result;
 /// So many names are gathered before their objects are deleted.
 const DELETIONS_MAX: usize = 1_000;
 
+/// The outcome of an audit that has found no sign of another cluster.
+pub(super) struct Audit {
+    /// The end of the orphans that stay.
+    pub spared_below: Option<i64>,
+    /// Whether it could also look for losses and delete orphans. Uploads do not depend on that.
+    pub rest: Result<()>,
+}
+
 /// Goes through the retained objects and pages of a list that have some of a range of offsets, from the last to the first.
 pub(super) struct Walk<'a> {
     tiers: &'a Tiers,
@@ -73,8 +81,8 @@ impl Tiers {
     }
 
     /// Compares the partition's folder with its list. An orphan stays until the list has passed its records, because it may have
-    /// their only sound copy. Returns the end of those.
-    pub(super) async fn audit(&self, group: GroupId, status: &TierStatus) -> Result<Option<i64>> {
+    /// their only sound copy. Fails if it cannot tell that the folder is this cluster's.
+    pub(super) async fn audit(&self, group: GroupId, status: &TierStatus) -> Result<Audit> {
         let (files, folder) = (self.files().await?, self.folder(group));
         let mut walk = Walk::new(self, group, &status.tier, 0..i64::MAX);
         let mut inventory = Inventory::default();
@@ -84,6 +92,7 @@ impl Tiers {
         let mut orphans = Vec::new();
         let mut newer = None;
         let mut spared_below = None;
+        let mut deleted = Ok(());
         let mut entries = files.backend().scan(&folder);
         while let Some(entry) = entries.try_next().await.map_err(failure)? {
             let Some(object) = ObjectName::parse(&entry.name).filter(|it| self.path(group, it) == entry.path) else {
@@ -104,8 +113,8 @@ impl Tiers {
             }
             if status.tier.is_on() && object.next > status.tier.end() {
                 spared_below = spared_below.max(Some(object.next));
-            } else {
-                self.delete_soon(&mut orphans, entry.path).await?;
+            } else if deleted.is_ok() {
+                deleted = self.delete_soon(&mut orphans, entry.path).await;
             }
         }
         self.judge_newer(group, newer).await?;
@@ -115,12 +124,15 @@ impl Tiers {
                 .lost
                 .take_if(|lost| lost.object.revision < status.tier.revision && !inventory.expects(&lost.object));
         }
-        if let Some(piece) = self.first_missing(group, &status.tier, &inventory).await? {
-            files.check().await.map_err(failure)?;
-            self.note_loss(group, piece);
-        }
-        files.backend().tidy(&folder, false).await;
-        self.delete(orphans).await.map(|()| spared_below)
+        let rest = async {
+            if let Some(piece) = self.first_missing(group, &status.tier, &inventory).await? {
+                files.check().await.map_err(failure)?;
+                self.note_loss(group, piece);
+            }
+            files.backend().tidy(&folder, false).await;
+            self.delete(orphans).await.and(deleted)
+        };
+        Ok(Audit { spared_below, rest: rest.await })
     }
 
     /// Fails if an object that was newer than the audit's status is newer than the present one too.

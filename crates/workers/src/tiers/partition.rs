@@ -212,8 +212,12 @@ impl Keeper {
         {
             self.audit_at = if tiers.after(0) < self.late_until { self.late_until } else { tiers.after(AUDIT_EVERY) };
             let _permit = tiers.collectors.acquire().await;
-            self.spared_below = tiers.audit(group, status).await.inspect_err(|_| self.audit_at = tiers.after(1))?;
-            self.has_audited = true;
+            let audited = tiers.audit(group, status).await.and_then(|audit| {
+                self.spared_below = audit.spared_below;
+                self.has_audited = true;
+                audit.rest
+            });
+            audited.inspect_err(|_| self.audit_at = tiers.after(1))?;
         } else if has_deletions {
             let _permit = tiers.collectors.acquire().await;
             tiers.delete_expired(group, &earlier, tier.start).await?;

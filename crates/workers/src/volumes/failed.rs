@@ -36,9 +36,9 @@ impl FailedReplicas {
     }
 }
 
-/// Whether a voter that stays has the volume up to this index. A full one has the rest in its log.
+/// Whether a voter that stays has the volume up to this index, and needs no block of another. A full one has the rest in its log.
 fn is_dispensable(record: &PartitionRecord, applied: u64, seen: &BTreeMap<NodeId, Observation>) -> bool {
     let observed = |replica: &ReplicaRecord| seen.get(&replica.node)?.replicas.get(&record.group);
-    let has_all = |it: &ObservedReplica| (it.works || it.is_full) && it.applied >= applied;
+    let has_all = |it: &ObservedReplica| (it.works || it.is_full) && !it.is_repairing && it.applied >= applied;
     record.replicas.iter().filter(|replica| replica.voter && !replica.retired).filter_map(observed).any(has_all)
 }

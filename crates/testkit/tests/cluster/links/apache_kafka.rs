@@ -127,12 +127,16 @@ END"#))?;
         shell.fails("muster secret delete right", "link old")?;
         status_says(&shell, "ACLs: the link's user lacks a right")?;
         tool(&old, "AclCommand", "--add --allow-principal User:link --operation Describe --cluster --group *")?;
+        shell.run("muster acl add '*' --deny --operation write --topic own")?;
+        tool(&old, "AclCommand", "--add --deny-principal User:* --operation Write --topic own")?;
         tool(&old, "AclCommand", "--add --deny-principal User:former --operation Write --topic first")?;
         shell.soon_says("muster acl list", "former")?;
+        tool(&old, "AclCommand", "--remove --force --deny-principal User:* --operation Write --topic own")?;
         tool(&old, "AclCommand", "--remove --force --deny-principal User:former --operation Write --topic first")?;
         shell.run(
             "muster link update old --mechanism plain && seq 9 | kcat -b $OLD -P -t first && muster link promote old",
         )?;
+        shell.says("muster acl list", "own")?;
         shell.says("! muster acl list | grep former && same first && client $NEW position billing first", "at 4.")
     });
 }

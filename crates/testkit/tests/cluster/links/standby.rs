@@ -82,6 +82,23 @@ fn a_forced_promotion_keeps_a_new_queue_and_spares_the_ids_of_schemas() {
 
 #[test]
 #[ignore = "part of the long suite"]
+fn a_link_of_some_topics_names_a_setting_that_differs() {
+    Folder::scenario("link-own", |folder| {
+        let old = source(folder)?;
+        let new = Cluster::start(folder, 1)?;
+        let shell = shell(folder, old.kafka, &new.nodes[0])?;
+        shell.run(
+            "client $OLD create mails 1; client $OLD configure_group mailers share.auto.offset.reset=latest
+            muster link create old --from $OLD --topic mails",
+        )?;
+        shell.soon_says("muster export", "latest")?;
+        shell.run("client $OLD configure_group mailers share.auto.offset.reset=earliest")?;
+        shell.soon_says("muster link status old", "is latest here and earliest at the source")
+    });
+}
+
+#[test]
+#[ignore = "part of the long suite"]
 fn after_a_drill_a_queue_is_copied_with_its_rewind_and_an_added_partition() {
     Folder::scenario("link-drill", |folder| {
         let old = source(folder)?;

@@ -96,3 +96,24 @@ fn a_reader_sees_what_a_crashed_writer_had_synced_and_changes_nothing() {
         shell.says("/sbin/dumpe2fs -h node1/volumes/replica-*/disk", "needs_recovery")
     });
 }
+
+#[test]
+#[ignore = "part of the vms suite"]
+fn replicas_on_disks_that_were_not_mounted_work_again() {
+    Folder::scenario("unmounted", |folder| {
+        let (mut cluster, shell) = start(folder, 3, "")?;
+        // Without a checkpoint, the replicas would make their files again from the log.
+        shell.run(
+            "guest 'seq 5000 >/data/report; for round in $(seq 8); do dd if=/dev/zero of=/data/busy bs=1M count=40 conv=fsync; done'
+            muster vm stop db; muster vm wait db --until stopped",
+        )?;
+        cluster.nodes.iter_mut().try_for_each(|node| node.stop().map(drop))?;
+        shell.run("for node in node1 node2 node3; do mv $node/volumes $node.disk; done")?;
+        cluster.nodes.iter_mut().try_for_each(|node| node.start(&Start::Up))?;
+        shell.soon_says("muster volume inspect data", "stalled")?;
+        cluster.nodes.iter_mut().try_for_each(|node| node.stop().map(drop))?;
+        shell.run("for node in node1 node2 node3; do rm -rf $node/volumes; mv $node.disk $node/volumes; done")?;
+        cluster.nodes.iter_mut().try_for_each(|node| node.start(&Start::Up))?;
+        shell.soon_says("muster vm start db; muster vm wait db; guest 'wc -l </data/report'", "5000")
+    });
+}
