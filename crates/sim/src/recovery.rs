@@ -4,6 +4,7 @@
 //! survivor knew to be committed is another, and nothing that was given out is given out again.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 
 use base::{GroupId, Incarnation, LeaseId, NodeId, RecoveryId, VersionRange, Wall, hash64};
 use engine::offline::{Hands, Survivor, inspect, recover};
@@ -21,7 +22,10 @@ use crate::pipelined::Pipelined;
 use crate::queue::NodeIx;
 use crate::stats::Stats;
 use crate::time::{Nanos, ms};
+use crate::workloads::Workload;
 use crate::world::World;
+
+const RECOVERABLE: &str = "a survivor can be recovered";
 
 /// Names the data of a survivor.
 const STORE: u64 = 1_000;
@@ -54,7 +58,7 @@ pub fn recover_in_the_middle(cfg: &SimConfig) -> Result<Lives, Violation> {
         return Err(violation);
     }
     let at = before.queue.now;
-    let wrong = |detail: String| Violation { invariant: "a survivor can be recovered", at, detail };
+    let wrong = |detail: String| Violation { invariant: RECOVERABLE, at, detail };
     let (count, seed) = (before.nodes.len(), cfg.seed as usize);
     let mut survivors = (seed % count..).take(count).map(|ix| ix % count).filter(|ix| may_survive(&before, *ix));
     let Some(survivor) = survivors.next() else {
@@ -81,6 +85,34 @@ pub fn recover_in_the_middle(cfg: &SimConfig) -> Result<Lives, Violation> {
         verdict.map_err(|detail| Violation { invariant: "whoever was lost is refused", at, detail })?;
     }
     Ok(Lives { stats: world.stats, forgotten: life.forgotten })
+}
+
+impl World {
+    /// Ends a run with the offline part of a recovery. The survivor must keep every record that it has shown to a reader.
+    pub fn recover_a_survivor(&mut self) {
+        if !self.cfg.has(Workload::Recovery) || self.violation.is_some() {
+            return;
+        }
+        let (count, seed) = (self.nodes.len(), self.cfg.seed);
+        let is_fit = |ix: &NodeIx| self.nodes[*ix].runs() && may_survive(self, *ix);
+        let Some(ix) = (seed as usize % count..).take(count).map(|ix| ix % count).find(is_fit) else { return };
+        let applied = self.nodes[ix].core.as_ref().map_or(0, |core| core.metadata().applied);
+        let groups = self.checks.partitions.groups();
+        let views =
+            BTreeMap::from_iter(groups.into_iter().filter_map(|it| Some((it, self.checks.partitions.view(ix, it)?))));
+        self.end_process(ix, seed.is_multiple_of(2));
+        let verdict = rewrite(&mut self.nodes[ix], seed, self.cfg.engines_of(ix)).and_then(|(found, state, _)| {
+            check_state(&found, &state, &self.checks, applied)?;
+            let mut kept =
+                found.partitions.iter().filter_map(|(group, it)| Some((group, it.next_offset, *views.get(group)?)));
+            match kept.find(|(_, end, shown)| end < shown) {
+                Some((group, end, shown)) => Err(format!("group {group} ends at {end}, and was read up to {shown}")),
+                None => Ok(()),
+            }
+        });
+        self.check(RECOVERABLE, verdict);
+        self.count("survivors recovered");
+    }
 }
 
 /// Whether an operator would take this machine. Of one that was removed, whose table does not have itself yet, or on whose

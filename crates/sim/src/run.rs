@@ -53,6 +53,7 @@ pub fn run(cfg: &SimConfig) -> Outcome {
             world.await_healing();
         }
         world.restore_onto_new_cluster();
+        world.recover_a_survivor();
     }));
     if let Err(cause) = ended {
         let text = cause

@@ -16,6 +16,9 @@ const CLIENTS: [usize; 6] = [0, 0, 0, 1, 2, 4];
 /// These keep users' data, so each is in a further third of the runs.
 const FAVOURITES: [Workload; 5] =
     [Workload::Volumes, Workload::Crowding, Workload::Tiers, Workload::Links, Workload::Backups];
+/// The chance of a calm run, per million. It has only the outages that its workloads bring, so checkers can judge how long
+/// things take. It lasts longer, because such outages do.
+const CALM: u64 = 100_000;
 
 fn pick<T: Copy>(random: &mut SplitMix64, choices: &[T]) -> T {
     choices[random.below(choices.len() as u64) as usize]
@@ -33,7 +36,7 @@ impl SimConfig {
             let mut random = SplitMix64::new(hash64(&name));
             random.chance(density) || FAVOURITES.contains(workload) && random.chance(330_000)
         };
-        SimConfig {
+        let run = SimConfig {
             nodes: pick(random, &NODES),
             engines: pick(random, &ENGINES),
             seconds: random.between(6, 24),
@@ -41,7 +44,11 @@ impl SimConfig {
             faults: faults(random),
             workloads: Workload::all().filter(is_drawn).collect(),
             ..SimConfig::new(seed)
+        };
+        if !random.chance(CALM) {
+            return run;
         }
+        SimConfig { faults: FaultSet([Fault::Drift].into()), seconds: random.between(24, 60), clients: Some(0), ..run }
     }
 }
 

@@ -74,7 +74,10 @@ impl World {
         let is_removed = |node: &base::NodeId| {
             state.nodes.get(node).is_some_and(|it| it.lifecycle == metadata::NodeLifecycle::Removing)
         };
-        state.partitions.get(&group).is_some_and(|record| record.nodes().iter().any(is_removed))
+        state
+            .partitions
+            .get(&group)
+            .is_some_and(|record| record.replicas.iter().any(|it| it.voter && is_removed(&it.node)))
     }
 
     /// A replica's role changed.

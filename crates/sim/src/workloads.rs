@@ -71,6 +71,8 @@ pub enum Workload {
     LocalVolume,
     /// Others fill the disks of hosts, on which volumes are then placed, reduced, cleaned up and shut down.
     Crowding,
+    /// At the end, an operator makes one survivor the whole cluster, with whatever the other workloads have left on it.
+    Recovery,
 }
 
 impl Workload {
@@ -95,8 +97,8 @@ impl Workload {
     /// Whether nodes must run the crate `workers` for it.
     #[must_use]
     pub fn needs_workers(self) -> bool {
-        use Workload::{Compaction, Failover, Locks, Moves, Reassignments, Transactions};
-        !matches!(self, Compaction | Locks | Transactions | Reassignments | Failover | Moves)
+        use Workload::{Compaction, Failover, Locks, Moves, Reassignments, Recovery, Transactions};
+        !matches!(self, Compaction | Locks | Transactions | Reassignments | Failover | Moves | Recovery)
     }
 
     /// The workloads whose data it uses.
@@ -141,6 +143,7 @@ impl Workload {
             Workload::Pipeline => "offsets of the pipeline",
             Workload::LocalVolume => "writes to a local volume",
             Workload::Crowding => "volumes on full hosts judged",
+            Workload::Recovery => "survivors recovered",
         };
         stats.background.contains_key(counter) || stats.applications.contains_key(counter)
     }

@@ -20,6 +20,7 @@ mod seeds;
 mod sharpness;
 mod shrinking;
 mod silent_loss;
+mod swarm;
 mod sweeps;
 mod transactions;
 mod upgrades;

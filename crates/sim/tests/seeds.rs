@@ -15,13 +15,6 @@ fn assert_clean(cfg: &SimConfig, sweep: &Sweep) {
     }
 }
 
-#[test]
-fn a_few_seeds_of_the_swarm_break_no_invariant() {
-    let sweep = sim::sweep_watched(&SimConfig::of_swarm, 1..7, cores(), false, &|_| {});
-    sweep.failed.keys().for_each(|seed| assert_clean(&SimConfig::of_swarm(*seed), &sweep));
-    assert!(sweep.stats.background.len() > 10, "hardly anything was judged:\n{}", sweep.stats);
-}
-
 /// The short form of the long sweeps in this program. It has too few seeds to ask that every fault has happened.
 #[test]
 fn a_few_seeds_of_every_workload_break_no_invariant() {

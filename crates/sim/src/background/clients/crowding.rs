@@ -284,11 +284,10 @@ impl Operator<'_> {
             (node, client.lock().now)
         };
         let ends = std::collections::BTreeMap::from_iter(join_all(self.nodes.iter().copied().map(stop)).await);
-        // The processes stay, so one may have been given a replica after its shutdown.
-        let have_moved = holders != record(&client.state(), group).nodes();
-        let outlasting =
-            holders.iter().filter(|node| host.is_none_or(|host| ends[*node] + SLACK >= ends[&host])).count();
-        let verdict = (have_moved || 2 * outlasting > holders.len())
+        // The processes stay, so a replica may have moved away from one during its shutdown.
+        let later = record(&client.state(), group).nodes();
+        let is_early = |node: &&NodeId| later.contains(node) && host.is_some_and(|it| ends[*node] + SLACK < ends[&it]);
+        let verdict = (2 * holders.iter().filter(is_early).count() < holders.len())
             .then_some(())
             .ok_or(format!("{holders:?} serve {host:?}: {ends:?}"));
         client.with(|outside| outside.check(WRITTEN_OUT, verdict));

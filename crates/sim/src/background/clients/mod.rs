@@ -94,7 +94,8 @@ fn client_of(workload: Workload, client: Client, seed: u64) -> (ClusterVersion, 
         | Workload::Transactions
         | Workload::Reassignments
         | Workload::Failover
-        | Workload::Moves => unreachable!("the world itself runs {workload}"),
+        | Workload::Moves
+        | Workload::Recovery => unreachable!("the world itself runs {workload}"),
     }
 }
 

@@ -1,0 +1,64 @@
+//! The swarm finds the faults that release 0.4.0 had where features meet.
+
+use base::simulation::Plant;
+use sim::{Fault, Mistake, SimConfig, commit, replay_command, run};
+
+/// How many suitable seeds may be needed to show one mistake.
+const RUNS_MAX: usize = 100;
+
+const FAULTS_OF_0_4: [Plant; 18] = [
+    Plant::AilingReplicaKept,
+    Plant::ClustersShareProducerIds,
+    Plant::DrainTakesSilenceAsFinal,
+    Plant::FailedReplicaRetiredUnseen,
+    Plant::FullMajorityDropsWrites,
+    Plant::LinkDropsShareGroups,
+    Plant::LinkIgnoresRefusedPositions,
+    Plant::LinkMissesNewPartition,
+    Plant::LinkTrustsEqualEpoch,
+    Plant::MissingIndexNotRebuilt,
+    Plant::OutdatedImageOpened,
+    Plant::PlacementIgnoresConditions,
+    Plant::ReplicasLeaveBeforeGuests,
+    Plant::ReserveNeverLent,
+    Plant::SpareRetiredUnseen,
+    Plant::SurvivorWaitsForRemoved,
+    Plant::TierOffloadsUnseen,
+    Plant::TierTakesNewerForOrphans,
+];
+
+/// Whether a run has the workloads, and the few nodes or the calm, in which the mistake is usually hunted. Others rarely show it.
+fn is_suitable(run: &SimConfig, usual: &SimConfig) -> bool {
+    let is_calm = |it: &SimConfig| it.faults.0.iter().all(|fault| *fault == Fault::Drift);
+    usual.workloads.iter().all(|workload| run.has(workload))
+        && if usual.nodes == 2 { run.nodes == 2 && is_calm(run) == is_calm(usual) } else { run.nodes >= usual.nodes }
+}
+
+#[test]
+fn a_few_seeds_break_no_invariant() {
+    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    let sweep = sim::sweep_watched(&SimConfig::of_swarm, 1..7, cores, false, &|_| {});
+    if let Some((seed, violation)) = sweep.failed.first_key_value() {
+        panic!(
+            "seed {seed} at commit {}: {violation}\nreplay: {}",
+            commit(),
+            replay_command(&SimConfig::of_swarm(*seed))
+        );
+    }
+    assert!(sweep.stats.background.len() > 10, "hardly anything was judged:\n{}", sweep.stats);
+}
+
+#[test]
+#[ignore = "part of the sim suite"]
+fn each_planted_fault_of_0_4_is_found() {
+    for mistake in FAULTS_OF_0_4.map(Mistake::Code) {
+        let usual = SimConfig::with_mistake(mistake, 1);
+        let suitable = (1..).map(SimConfig::of_swarm).filter(|run| is_suitable(run, &usual));
+        let mut outcomes = suitable.take(RUNS_MAX).map(|cfg| run(&SimConfig { plant: Some(mistake), ..cfg }));
+        let found = outcomes.find_map(|outcome| Some((outcome.seed, outcome.violation?)));
+        let (seed, violation) = found.unwrap_or_else(|| panic!("{RUNS_MAX} seeds do not show {mistake}"));
+        println!("{mistake}: seed {seed}: {}", violation.invariant);
+        let real = run(&SimConfig::of_swarm(seed)).violation;
+        assert!(real.is_none(), "seed {seed} fails without {mistake} too: {real:?}");
+    }
+}
