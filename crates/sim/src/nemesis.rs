@@ -172,6 +172,13 @@ impl World {
         true
     }
 
+    /// Adds a crash that the schedule lacks.
+    pub fn crash_at_next_write(&mut self, node: NodeIx, end: End) {
+        if self.finale.began.is_none() {
+            self.nemesis.armed.push(Armed::Crash { node, moment: Moment::Write, skip: 0, all: false, end });
+        }
+    }
+
     fn drain_for(&mut self, node: NodeIx, lasts: Nanos) -> bool {
         let drained = self.order(node, Order::Drain);
         if drained {

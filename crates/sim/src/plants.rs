@@ -117,6 +117,7 @@ fn own_checker(mistake: Mistake) -> Option<&'static str> {
         Plant::LateDuplicateWritten => volumes::READS,
         Plant::LogReleasedBeforeSync | Plant::MixedCopyInstalled | Plant::DiscardNotInTable => volumes::EQUAL,
         Plant::ReplacedAttachmentServed => volumes::FENCED,
+        Plant::OutdatedImageOpened => volumes::CURRENT,
         Plant::BlocksNotVerified => volumes::SOUND,
         Plant::AilingReplicaKept | Plant::PlacementIgnoresConditions => volumes::ROOM,
         Plant::FailedReplicaRetiredUnseen => volumes::FAILED_ONES_STAY,

@@ -88,6 +88,12 @@ impl Image {
         Some(())
     }
 
+    /// The index of its sync point, which is the start of the second sector of `ahead`.
+    pub fn synced_index(&self) -> u64 {
+        let sector = self.0.as_ref().and_then(|files| files[File::Ahead as usize].cached.sectors.get(&1));
+        sector.and_then(|it| it.first_chunk()).map_or(0, |bytes| u64::from_le_bytes(*bytes))
+    }
+
     pub fn has_same_blocks(&self, other: &Image) -> bool {
         let (Some(own), Some(other)) = (&self.0, &other.0) else { return false };
         [File::Disk, File::Stamps].iter().all(|file| own[*file as usize].cached == other[*file as usize].cached)

@@ -5,14 +5,15 @@ mod files;
 
 use std::collections::BTreeMap;
 
-use base::{GroupId, SplitMix64};
+use base::{ClusterVersion, GroupId, SplitMix64};
 use engine::Event;
 use volume::image::{Done, Error, Op, Result};
 
 use self::files::{Access, Image};
-use crate::check::background::volumes::EQUAL;
+use crate::check::background::volumes::{CURRENT, EQUAL};
 use crate::disk::DiskMood;
 use crate::queue::{Ev, NodeIx};
+use crate::schedule::End;
 use crate::time::{Nanos, ms, us};
 use crate::world::World;
 
@@ -32,6 +33,11 @@ pub struct Images {
 }
 
 impl Images {
+    fn has_outdated_copy(&self, group: GroupId) -> bool {
+        let copy = self.old_copy.as_ref().filter(|(of, _)| *of == group);
+        copy.zip(self.all.get(&group)).is_some_and(|((_, copy), image)| image.synced_index() > copy.synced_index())
+    }
+
     /// The operations under way stop halfway.
     pub fn lose_process(&mut self, loses_power: bool, random: &mut SplitMix64) {
         for ((group, _), (op, _)) in
@@ -61,12 +67,24 @@ impl World {
             return Err(Error::Io("no such file".into()));
         }
         let (mood, free_bytes) = (self.image_mood(node), self.free_bytes(node));
-        op.carry_out(&mut Access {
-            image: self.nodes[node].images.all.entry(group).or_default(),
-            mood,
-            free_bytes,
-            changes_left: u64::MAX,
-        })
+        let image = self.nodes[node].images.all.entry(group).or_default();
+        let synced = image.synced_index();
+        let result = op.carry_out(&mut Access { image, mood, free_bytes, changes_left: u64::MAX });
+        if matches!(result, Ok(Done::Ahead(_))) {
+            self.check_opened(node, group, synced);
+        }
+        result
+    }
+
+    /// Guests soon overwrite the blocks that an older copy lacks, so their reads would rarely show it.
+    fn check_opened(&mut self, node: NodeIx, group: GroupId, synced: u64) {
+        let first = self.nodes[node].core.as_ref().and_then(|core| core.raft_status(group)).map(|it| it.first_index);
+        if let Some(first) = first.filter(|first| synced + 1 < *first) {
+            self.fail(
+                CURRENT,
+                format!("n{node} opens group {group} as of index {synced}, and its log begins at {first}"),
+            );
+        }
     }
 
     pub fn begin_image_op(&mut self, node: NodeIx, group: GroupId, token: u64, op: Op) {
@@ -105,9 +123,11 @@ impl World {
     fn strike_image(&mut self, node: NodeIx, group: GroupId) {
         let state = self.checks.commands.last();
         let is_in_use = state.is_some_and(|state| state.volumes.values().any(|it| it.group() == Some(group)));
-        let may_rot = is_in_use && self.cfg.rots_images() && node == (self.cfg.seed / 2) as usize % self.nodes.len();
+        let may_rot = is_in_use && self.cfg.rots_images() && node == (self.cfg.seed / 2) as usize % self.cfg.nodes;
         // Checkpoints from before cluster version 6 do not tell an old image.
-        let may_go_back = may_rot && !self.nemesis.has(crate::Fault::Upgrade);
+        let version = self.nodes[node].core.as_ref().map(|core| core.metadata().cluster_version);
+        let may_go_back = may_rot && version >= Some(ClusterVersion::V6);
+        let may_stop = self.nemesis.has(crate::Fault::Kill) || self.nemesis.has(crate::Fault::Crash);
         let images = &mut self.nodes[node].images;
         let until = self.queue.now + ms(self.random.between(500, 5_000));
         let fault = match self.random.below(4_000) {
@@ -119,11 +139,16 @@ impl World {
                 images.full_until = until;
                 "full-image"
             }
-            50..70 if may_go_back && images.old_copy.is_none() => {
+            50..150 if may_go_back && images.old_copy.as_ref().is_none_or(|(of, _)| *of != group) => {
                 let mut copy = images.all.entry(group).or_default().clone();
                 copy.lose_power(&mut self.random);
                 images.old_copy = Some((group, copy));
                 return;
+            }
+            // Hardly any other fault would stop this very node while its copy is old enough.
+            150..300 if may_go_back && may_stop && images.has_outdated_copy(group) => {
+                let end = End { killed: true, back_in: until - self.queue.now, again: 0 };
+                return self.crash_at_next_write(node, end);
             }
             ..50 if may_rot && images.all.entry(group).or_default().rot(&mut self.random).is_some() => "rotten-image",
             _ => return,

@@ -10,6 +10,7 @@ use volume::limits::BLOCK_BYTES;
 pub const READS: &str = "a volume returns the last answered write";
 pub const FENCED: &str = "a replaced guest neither writes nor reads its successor's blocks";
 pub const EQUAL: &str = "the replicas of a volume are equal";
+pub const CURRENT: &str = "a replica opens only files that its log continues";
 pub const SOUND: &str = "damaged blocks are never served";
 pub const SNAPSHOTS: &str = "a snapshot is its volume at one moment";
 pub const SERVED: &str = "volumes answer, and their tasks end";
