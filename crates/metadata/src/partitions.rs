@@ -2,7 +2,7 @@
 
 use base::limits::ELASTIC_REPLICATION_FACTOR;
 use base::simulation::{Mark, mark};
-use base::{ErrorCode, GroupId, NodeId, ReplicaId};
+use base::{ClusterVersion, ErrorCode, GroupId, NodeId, ReplicaId};
 use serde_json::json;
 
 use crate::apply::{Applied, Context, Refusal, not_found, refuse};
@@ -169,7 +169,10 @@ impl Metadata {
         if damaged.retired {
             return Ok(CommandResult::Done);
         }
-        let has_all = |r: &ReplicaRecord| r.replica != replica && r.voter && !r.retired && self.holds(r.node);
+        // A node that leaves waits until its replicas are rebuilt, so it can be their source.
+        let is_leaving = |node| self.nodes.get(&node).is_some_and(|it| it.lifecycle == NodeLifecycle::Leaving);
+        let serves = |node| self.holds(node) || is_leaving(node) && self.cluster_version >= ClusterVersion::V6;
+        let has_all = |r: &ReplicaRecord| r.replica != replica && r.voter && !r.retired && serves(r.node);
         if !partition.replicas.iter().any(has_all) {
             let message = format!("replica {replica} of group {group} cannot be replaced: no other is complete");
             return refuse(ErrorCode::FailedPrecondition, message);

@@ -487,6 +487,21 @@ fn a_damaged_replica_makes_room_for_its_successor_if_others_are_complete() {
 }
 
 #[test]
+fn a_damaged_replica_is_rebuilt_from_nodes_that_leave() {
+    let (mut cluster, group) = four();
+    let replicas = cluster.state.partitions[&group].replicas.clone();
+    for leaving in &replicas[1..] {
+        cluster.apply(remove(leaving.node.0, false));
+    }
+    let replace = Command::ReplaceReplica { group, replica: replicas[0].replica };
+    cluster.state.cluster_version = ClusterVersion::V5;
+    refused(&cluster.apply(replace.clone()), ErrorCode::FailedPrecondition);
+    cluster.state.cluster_version = ClusterVersion::V6;
+    assert_eq!(cluster.apply(replace), CommandResult::Done);
+    assert_eq!(cluster.state.replica_plan(&cluster.state.partitions[&group]).spare, [], "the sound ones stay");
+}
+
+#[test]
 fn a_lost_node_counts_again_when_it_is_back_and_the_newest_replica_is_spared() {
     let (mut cluster, group) = four();
     let plan = |cluster: &Cluster| cluster.state.replica_plan(&cluster.state.partitions[&group]);
