@@ -12,6 +12,7 @@ use bytes::Bytes;
 use engine::{Event, PartitionBatches, ReadLog, ReadPartition, Reply, Request, RequestError, Target};
 use stream::{FetchPlan, Isolation, Reader, Update, UpdateError};
 
+use crate::background::TierRead;
 use crate::queue::{Ev, NodeIx};
 use crate::requests::{Outcome, Owner, Pending, What};
 use crate::time::{Nanos, ms, us};
@@ -291,6 +292,12 @@ impl World {
                     self.compacted_group() == Some(read.group) || record.is_some_and(|it| it.coordinates.is_some());
                 let what = if is_compacted { What::Other } else { What::ReadLog(read.group) };
                 return self.ask(owner, node, Target::Here, request, what, TIMEOUT);
+            }
+            FetchPlan::ReadTier { offset, bytes_max } => {
+                let tier = reader.tier().expect("offloaded records are in a tier").clone();
+                let stability = (isolation == Isolation::ReadCommitted).then(|| reader.stability());
+                let empty = PartitionBatches { high_watermark, log_start_offset, stability, ..Default::default() };
+                return self.read_tier(node, ticket, TierRead { group: read.group, tier, offset, bytes_max, empty });
             }
             _ => return self.tell(node, Event::Answered { ticket, outcome: Err(failed()) }),
         };

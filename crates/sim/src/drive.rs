@@ -358,8 +358,8 @@ impl World {
 
     /// A leader of a new term: in a healthy run every group has one, once.
     fn elected(&mut self, group: GroupId) {
-        // A volume's replica hands over when its image sticks.
-        if group.is_volume() {
+        // A volume's replica hands over when its image sticks. A restore does not wait until all nodes are connected.
+        if group.is_volume() || self.finale.is_restored {
             return;
         }
         let elections = &self.checks.elections;

@@ -60,6 +60,8 @@ pub struct Finale {
     /// The ends of the logs at the last look at nodes that were equal, and at how many looks they were others than before.
     logs: Option<BTreeMap<GroupId, u64>>,
     grown: u32,
+    /// A backup was restored while the cluster formed, and its jobs and apps have no user who ends them.
+    pub is_restored: bool,
     formed_before: bool,
     /// Until when the time for a departure is allowed.
     departs_until: Nanos,
@@ -306,7 +308,7 @@ impl World {
             self.finale.grown += 1;
         }
         self.finale.logs = Some(ends);
-        if self.finale.grown > GROWN_MAX {
+        if self.finale.grown > GROWN_MAX && !self.finale.is_restored {
             let what = format!("at {} looks a log had grown: {}", self.finale.grown, self.describe());
             self.fail("a cluster that nobody asks for anything stops writing", what);
         }

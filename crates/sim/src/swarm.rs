@@ -19,6 +19,8 @@ const FAVOURITES: [Workload; 5] =
 /// The chance of a calm run, per million. It has only the outages that its workloads bring, so checkers can judge how long
 /// things take. It lasts longer, because such outages do.
 const CALM: u64 = 100_000;
+/// With more, a long run takes minutes.
+const LONG_RUN_WORKLOADS_MAX: usize = 8;
 
 fn pick<T: Copy>(random: &mut SplitMix64, choices: &[T]) -> T {
     choices[random.below(choices.len() as u64) as usize]
@@ -48,7 +50,9 @@ impl SimConfig {
         if !random.chance(CALM) {
             return run;
         }
-        SimConfig { faults: FaultSet([Fault::Drift].into()), seconds: random.between(24, 60), clients: Some(0), ..run }
+        let longer = random.between(24, 60);
+        let seconds = if run.workloads.iter().count() <= LONG_RUN_WORKLOADS_MAX { longer } else { run.seconds };
+        SimConfig { faults: FaultSet([Fault::Drift].into()), seconds, clients: Some(0), ..run }
     }
 }
 

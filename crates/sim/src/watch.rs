@@ -28,6 +28,7 @@ impl World {
         let (deaf, well) = (self.is_deaf(node), self.is_well(node));
         self.checks.contact.looks(node, now, deaf, well);
         let awaited = self.nodes[node].core.iter().flat_map(Process::awaited);
+        let awaited = awaited.filter(|group| self.has_stuck_engine(node, *group));
         if let Some(group) = self.checks.contact.waits_in_vain(node, now, awaited) {
             let why = "it follows there, and cannot write";
             self.fail("nobody waits where nothing is learned", format!("n{node}, group {group}: {why}"));
@@ -41,10 +42,18 @@ impl World {
             Unfit::Paused => (1, "stood still for longer than an election timeout, and led it before that"),
         };
         let may_have_grace = self.nodes.len() > NODES_WITHOUT_GRACE_MAX && unfit != Unfit::Paused;
-        let mut judged = groups.into_iter().filter(|group| *group != GroupId::META || !may_have_grace);
+        let is_concerned = |group: &GroupId| unfit != Unfit::Stuck || self.has_stuck_engine(node, *group);
+        let mut judged =
+            groups.into_iter().filter(is_concerned).filter(|group| *group != GroupId::META || !may_have_grace);
         if let Some(group) = judged.find(|group| self.deciding_voters(node, *group) >= least) {
             self.fail("leaders can lead", format!("n{node} still leads group {group}; it {why}"));
         }
+    }
+
+    /// Each engine has its own log, so one may write while another cannot.
+    fn has_stuck_engine(&self, node: NodeIx, group: GroupId) -> bool {
+        let engine = self.cfg.engines_of(node).of_group(group);
+        self.checks.contact.stuck_writes(node, self.queue.now).any(|op| crate::engines::untagged(op).1 == engine)
     }
 
     /// Notes of which others this process may not have heard just now.

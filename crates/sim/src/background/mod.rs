@@ -5,6 +5,7 @@
 //! | the workers' view of their process, and its tasks | `process.rs`, `tasks.rs` |
 //! | streams between nodes, which stall and break with the simulated network | `streams.rs` |
 //! | faulty stores, receivers, host files and Erlang clusters | `twins/` |
+//! | reads of offloaded records, as by backups | `tier_reads.rs` |
 //! | users who ask for backups, images, webhooks and the like | `clients/` |
 //! | the restore of a whole cluster, after the run | `new_cluster.rs` |
 //! | checkers | [`crate::check::background`] |
@@ -18,6 +19,7 @@ mod outside;
 mod process;
 mod streams;
 mod tasks;
+mod tier_reads;
 mod twins;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +35,7 @@ use self::outside::Shared;
 use self::process::WorkerProcess;
 use self::streams::LinkState;
 use self::tasks::Tasks;
+pub use self::tier_reads::TierRead;
 use crate::api::Answer;
 use crate::config::SimConfig;
 use crate::node::{Order, SimNode};
@@ -98,7 +101,9 @@ impl World {
             *self.stats.background.entry(what).or_default() += 1;
         }
         let deleted_volumes = take(&mut outside.deleted_volumes);
+        let tier_answers = take(&mut outside.tier_answers);
         drop(outside);
+        tier_answers.into_iter().for_each(|answer| self.answer_from_tier(answer));
         deleted_volumes.iter().for_each(|(node, volume)| self.volume_deleted(*node, volume));
         if let Some((invariant, detail)) = violation {
             self.fail(invariant, detail);

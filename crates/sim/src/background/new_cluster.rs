@@ -35,6 +35,7 @@ impl World {
         };
         cfg.faults.0.retain(|fault| FAULTS.contains(fault) && self.cfg.faults.0.contains(fault));
         let mut new = World::new(cfg);
+        new.finale.is_restored = true;
         new.background.outside.lock().store = take(&mut outside.store);
         let original = take(&mut outside.backups);
         drop(outside);

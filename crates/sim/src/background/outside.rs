@@ -68,6 +68,7 @@ pub struct Outside {
     pub unfinished: BTreeSet<Workload>,
     /// The worker of a node has deleted the files of these local volumes, and the world has not been told yet.
     pub deleted_volumes: Vec<(NodeId, VolumeRecord)>,
+    pub tier_answers: Vec<super::tier_reads::TierAnswer>,
     pub counts: Vec<&'static str>,
     /// The faults and operators' actions among those counts.
     pub incidents: BTreeSet<&'static str>,
@@ -125,6 +126,7 @@ impl Shared {
             awaited: BTreeMap::new(),
             unfinished: BTreeSet::new(),
             deleted_volumes: Vec::new(),
+            tier_answers: Vec::new(),
             counts: Vec::new(),
             incidents: BTreeSet::new(),
             timers: BTreeMap::new(),

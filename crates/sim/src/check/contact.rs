@@ -153,6 +153,13 @@ impl Contact {
         it.calm_since = calm.then(|| it.calm_since.unwrap_or(now));
     }
 
+    /// The node's writes that have been under way for too long.
+    pub fn stuck_writes(&self, node: NodeIx, now: Nanos) -> impl Iterator<Item = u64> {
+        let ran = self.ran(node, now);
+        let writes = self.nodes.get(&node).into_iter().flat_map(|it| &it.writes);
+        writes.filter(move |(_, began)| ran > *began + STUCK_LEADER).map(|(op, _)| *op)
+    }
+
     /// Groups that the node leads and ought not to: unless it was paused, if they have other voters.
     #[must_use]
     pub fn leads_unfit(&self, node: NodeIx, now: Nanos) -> Option<(Unfit, Vec<GroupId>)> {
@@ -164,7 +171,7 @@ impl Contact {
             return Some((Unfit::Paused, kept));
         }
         let calm = |it: &Node| it.calm_since.is_some_and(|since| now > since + STUCK_LEADER);
-        let stuck = it.writes.values().any(|began| ran > began + STUCK_LEADER);
+        let stuck = self.stuck_writes(node, now).next().is_some();
         // A second transfer may put the second look off too.
         let grace = if it.handovers > 1 { ms(1_000) } else { 0 };
         let unfit = if it.deaf_since.is_some_and(|since| ran > since + DEAF_LEADER + grace) {

@@ -30,7 +30,7 @@ fn access() -> StoreAccess {
 }
 
 pub async fn run(client: Client) {
-    let mut operator = Operator { client, restores: 0 };
+    let mut operator = Operator { client, restores: 0, has_lost_blocks: false };
     operator.client.pause(300, 600).await;
     let mut is_scheduled = operator.client.chance(50);
     while !operator.client.is_closing() {
@@ -46,6 +46,7 @@ pub async fn run(client: Client) {
     let unschedule = Command::ChangeBackups { change: BackupChange::Schedule(None) };
     operator.client.reach(|state| state.backups.schedule.is_some().then(|| unschedule.clone())).await;
     while let Err(error) = operator.last_round().await {
+        operator.has_lost_blocks |= error.message.contains("damaged on every replica");
         operator.client.with(|outside| outside.awaited.insert(POSSIBLE, error.message));
         // A node may have died with a lock.
         if operator.client.state().backups.job.is_none() {
@@ -59,6 +60,8 @@ pub async fn run(client: Client) {
 struct Operator {
     client: Client,
     restores: u64,
+    /// A volume has a block that is damaged on every replica, so backups have to do without volumes.
+    has_lost_blocks: bool,
 }
 
 fn broke_off() -> RequestError {
@@ -113,7 +116,7 @@ impl Operator {
             keep: self.client.chance(50).then_some(2),
             keep_for_ms: None,
             full: full || self.client.chance(10),
-            without_volumes,
+            without_volumes: without_volumes || self.has_lost_blocks,
             unencrypted_secrets: true,
         };
         let created = self.call(BackupAction::Create(options)).await?;
@@ -160,7 +163,7 @@ impl Operator {
             self.create(self.client.with(|outside| outside.store.has_rotted)).await?.backup.unwrap_or_default();
         let after = self.client.state();
         self.restore_topics(Some(backup.name.clone())).await?;
-        if has_volume {
+        if has_volume && !self.has_lost_blocks {
             self.restore_volume(Some(backup.name.clone())).await?;
         }
         self.client.lock().last_backup =
@@ -269,7 +272,7 @@ impl Operator {
 
 /// The only client of a new cluster. `original` has seen the cluster that made the backup.
 pub async fn restore_cluster(outside: Shared, backup: LastBackup, original: Backups) {
-    let operator = Operator { client: Client(outside), restores: 0 };
+    let operator = Operator { client: Client(outside), restores: 0, has_lost_blocks: false };
     let client = &operator.client;
     let options = RestoreOptions {
         backup: Some(backup.name.clone()),

@@ -85,7 +85,8 @@ fn repairable_file(outside: &Outside) -> Option<String> {
 }
 
 pub(super) async fn import(client: &Client, number: u64) {
-    let length = if client.chance(10) { 2 * BLOCK_BYTES + 100 } else { 100 };
+    // Two workloads may import the same number, and the digest must then mean the same file.
+    let length = if number % 10 == 3 { 2 * BLOCK_BYTES + 100 } else { 100 };
     let file = SparseFile::numbered(number, length);
     let image = ImageRef { digest: file.digest(), kind: Default::default(), bytes: length, config: Default::default() };
     let outside = client.0.clone();
