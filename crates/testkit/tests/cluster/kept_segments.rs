@@ -186,7 +186,7 @@ fn a_damaged_state_record_is_rebuilt() {
              done; rm -f $D/journal/scrub-1",
         )?;
         node.start(&Start::Up)?;
-        wait_until(4 * PATIENCE, "the files are as they were", || shell.run("cmp -l $(cat lost) original")).map(drop)
+        wait_until(4 * PATIENCE, "the files are as they were", || shell.run("md5sum -c sums")).map(drop)
     });
 }
 
