@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use metadata::Metadata;
+use metadata::{Metadata, TopicRecord};
 
 /// The rows that a restore brings back unchanged, as text.
 fn rows(state: &Metadata) -> BTreeMap<String, String> {
@@ -36,7 +36,13 @@ fn rows(state: &Metadata) -> BTreeMap<String, String> {
 /// # Errors
 /// Names the first row that differs.
 pub fn compare(before: &Metadata, after: &Metadata, restored: &Metadata) -> Result<(), String> {
-    let after = rows(after);
+    let is_made_anew = |(name, topic): &(&String, &TopicRecord)| {
+        before.topics.get(*name).is_some_and(|earlier| earlier.partitions[0] != topic.partitions[0])
+    };
+    // The backup may have been made while such a topic did not exist.
+    let made_anew = Vec::from_iter(after.topics.iter().filter(is_made_anew).map(|(name, _)| format!("topic {name}")));
+    let mut after = rows(after);
+    after.retain(|name, _| !made_anew.contains(name));
     let restored = rows(restored);
     for (name, value) in rows(before) {
         if after.get(&name) == Some(&value) && restored.get(&name) != Some(&value) {
