@@ -16,11 +16,11 @@ pub struct ReplicaPlan {
     pub keep: Vec<ReplicaRecord>,
     /// These can be retired: there are enough others.
     pub spare: Vec<ReplicaId>,
-    /// So many are to be made.
+    /// The number that are to be made.
     pub missing: usize,
-    /// So many of these can only be made on nodes with a retired one, which has to go first.
+    /// The number of these that can only be made on nodes with a retired one, which has to go first.
     pub blocked: usize,
-    /// So many are to vote. Until that many can, new ones only learn.
+    /// The number that are to vote. Until that many can, new ones only learn.
     pub voters: usize,
 }
 
@@ -59,9 +59,25 @@ impl Metadata {
     /// many others as there should be: so no group falls below its target on the way, and the only copy never goes.
     #[must_use]
     pub fn replica_plan(&self, partition: &PartitionRecord) -> ReplicaPlan {
-        if let Some(assignment) = &partition.assignment {
-            return self.assigned_plan(partition, assignment);
+        let mut plan = match &partition.assignment {
+            Some(assignment) => self.assigned_plan(partition, assignment),
+            None => self.automatic_plan(partition),
+        };
+        if self.cluster_version >= ClusterVersion::V6 && plan.keep.iter().all(|kept| !kept.voter) {
+            // The replicas on leaving nodes carry the group until one that stays can. This also lets the retired ones go, which
+            // may be in the way on every node that stays.
+            let leaving = partition.replicas.iter().filter(|it| !it.retired && self.is_leaving(it.node));
+            let voters = leaving.clone().filter(|it| it.voter).count();
+            plan.voters = plan.voters.max(voters).max(leaving.take(1).count());
         }
+        plan
+    }
+
+    fn is_leaving(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(|it| it.lifecycle == NodeLifecycle::Leaving)
+    }
+
+    fn automatic_plan(&self, partition: &PartitionRecord) -> ReplicaPlan {
         let target = self.replica_target(partition);
         let is_drained = self.leaves_drained_nodes(partition);
         let stays = |node| if is_drained { self.takes_replicas(node) } else { self.holds(node) };
@@ -170,8 +186,7 @@ impl Metadata {
             return Ok(CommandResult::Done);
         }
         // A node that leaves waits until its replicas are rebuilt, so it can be their source.
-        let is_leaving = |node| self.nodes.get(&node).is_some_and(|it| it.lifecycle == NodeLifecycle::Leaving);
-        let serves = |node| self.holds(node) || is_leaving(node) && self.cluster_version >= ClusterVersion::V6;
+        let serves = |node| self.holds(node) || self.is_leaving(node) && self.cluster_version >= ClusterVersion::V6;
         let has_all = |r: &ReplicaRecord| r.replica != replica && r.voter && !r.retired && serves(r.node);
         if !partition.replicas.iter().any(has_all) {
             let message = format!("replica {replica} of group {group} cannot be replaced: no other is complete");

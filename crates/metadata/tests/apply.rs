@@ -502,6 +502,19 @@ fn a_damaged_replica_is_rebuilt_from_nodes_that_leave() {
 }
 
 #[test]
+fn replicas_on_leaving_nodes_all_vote_while_the_only_node_that_stays_has_a_retired_one() {
+    let (mut cluster, group) = four();
+    let replicas = cluster.state.partitions[&group].replicas.clone();
+    for node in (1..=4).filter(|node| *node != replicas[0].node.0) {
+        cluster.apply(remove(node, false));
+    }
+    cluster.state.cluster_version = ClusterVersion::V6;
+    assert_eq!(cluster.apply(Command::ReplaceReplica { group, replica: replicas[0].replica }), CommandResult::Done);
+    let plan = cluster.state.replica_plan(&cluster.state.partitions[&group]);
+    assert_eq!((plan.voters, plan.blocked, plan.spare), (2, 1, vec![]));
+}
+
+#[test]
 fn a_lost_node_counts_again_when_it_is_back_and_the_newest_replica_is_spared() {
     let (mut cluster, group) = four();
     let plan = |cluster: &Cluster| cluster.state.replica_plan(&cluster.state.partitions[&group]);
