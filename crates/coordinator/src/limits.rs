@@ -60,5 +60,7 @@ pub const SHARE_MEMBERS_MAX: usize = 1_000;
 pub const SHARE_TOPICS_MAX: usize = 100;
 /// Partitions that one share group reads.
 pub const SHARE_PARTITIONS_MAX: usize = 10_000;
+/// Dead records of one partition that wait for current tables before they are dropped. With more, it delivers no new ones.
+pub const SHARE_UNDROPPED_MAX: i64 = 10_000;
 /// Size of the share groups of one coordinator, above which it takes no new members or partitions.
 pub const SHARE_GROUPS_BYTES_MAX: usize = 32 << 20;

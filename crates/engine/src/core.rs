@@ -448,6 +448,10 @@ impl NodeCore {
             News::MetaRuns { replayed } => self.meta_runs(replayed),
             News::EndTransaction { coordinator, partition, marker } => self.tell_end(coordinator, partition, marker),
             News::AnswerIfLeader(group, origin, reply) => self.confirm_coordinator(group, origin, reply),
+            News::CoordinatorCatchesUp(coordinator) => {
+                let barrier = Internal::CoordinatorBarrier { coordinator, asked: self.now.mono };
+                self.ask(barrier, Target::Leader(GroupId::META), Request::ReadPoint);
+            }
             News::EntryWanted(group, request) => self.ask(Internal::EntryWanted, Target::Leader(group), *request),
             News::Damaged(group, replica) => self.local.damage.found(group, replica),
             News::Removed(group) => {

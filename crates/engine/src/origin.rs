@@ -33,6 +33,10 @@ pub(crate) enum Internal {
     VmBarrier,
     VmLeases,
     GuestBarrier,
+    CoordinatorBarrier {
+        coordinator: GroupId,
+        asked: Mono,
+    },
     Publish {
         sequence: u64,
     },

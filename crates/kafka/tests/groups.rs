@@ -279,6 +279,17 @@ async fn committed_offsets_are_told_in_every_shape() {
 }
 
 #[tokio::test]
+async fn offsets_are_told_of_a_topic_that_the_node_has_not_heard_of_yet() {
+    let (node, mut client) = coordinator().await;
+    node.create_unheard("restored");
+    let offset = CommittedOffset { offset: 5, leader_epoch: -1, metadata: String::new(), committed: 0, expires: None };
+    let offsets = TopicOffsets { topic_id: TopicId([8; 16]), partitions: BTreeMap::from([(1, offset)]) };
+    node.coordinate(GroupsReply::Offsets(BTreeMap::from([("restored".to_owned(), offsets)])));
+    let told = fetch(&mut client, 9, Some(&[("restored", 1)])).await;
+    assert_eq!(told, (0, vec![("restored".to_owned(), 1, 5, String::new())]));
+}
+
+#[tokio::test]
 async fn groups_are_listed_described_and_deleted() {
     let (node, mut client) = coordinator().await;
     let listed = |group: &str, state| Listed {

@@ -163,6 +163,12 @@ impl TopicRecord {
 }
 
 impl Metadata {
+    /// Whether this very topic exists, and not only another one of its name.
+    #[must_use]
+    pub fn has_topic(&self, name: &str, id: base::TopicId) -> bool {
+        self.topics.get(name).is_some_and(|topic| topic.topic_id == id)
+    }
+
     /// Whether a new topic may have that name beside those that exist. Asked before a topic is proposed, never while one is
     /// applied: what earlier releases let in stays.
     ///

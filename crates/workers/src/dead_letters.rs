@@ -82,6 +82,10 @@ impl Writer<'_> {
         else {
             return Err(Failure::unexpected_reply());
         };
+        if !partitions.is_empty() {
+            // A letter follows settings that may have just changed. Without a majority of `__meta`, the known ones have to do.
+            let _ = self.context.latest(STATE_ANSWER_WITHIN).await;
+        }
         // A partition that cannot be read does not hold up the others.
         let mut outcome = Ok(());
         for (partition, progress) in partitions {
@@ -137,7 +141,11 @@ impl Writer<'_> {
 
     /// Writes one batch of letters, and returns the offset up to which it got.
     async fn write(&self, topic: &str, partition: SharePartition, records: Pending) -> Result<i64> {
-        let settings = self.context.metadata().share_settings(&self.name);
+        let mut settings = self.context.metadata().share_settings(&self.name);
+        if settings.dead_letter_topic.as_ref().is_none_or(|name| name == topic) {
+            // The records are about to be finished without letters, which old tables must not decide.
+            settings = self.context.latest(STATE_ANSWER_WITHIN).await?.share_settings(&self.name);
+        }
         // A letter about a record of the dead-letter topic itself would come back for ever.
         let Some(destination) = settings.dead_letter_topic.filter(|name| name != topic) else { return Ok(records.end) };
         let mut originals = BTreeMap::new();

@@ -46,6 +46,8 @@ pub enum Action {
     Propose(Token, GroupsCommand),
     /// Each ticket gets exactly one answer.
     Answer(Ticket, GroupsReply),
+    /// The node brings its tables up to date, and then calls [`Coordinator::caught_up`].
+    CatchUp,
 }
 
 /// The topics of the cluster, as far as this node knows them.

@@ -1,7 +1,10 @@
 //! The leader's side of share groups. It runs beside the [`Coordinator`](crate::Coordinator) of the same replicas, because
 //! clients find both kinds of groups in the same way, and a name belongs to only one kind.
+//!
+//! A group without a dead-letter topic drops the records that it gives up. This node's tables may lag and lack the topic, so
+//! such records wait until the tables are known to be as new as their death.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use base::simulation::{Plant, planted};
@@ -21,6 +24,8 @@ const FIRST_TOKEN: u64 = 1 << 63;
 pub enum ShareAction {
     Propose(Token, ShareCommand),
     Answer(Ticket, GroupsReply),
+    /// The node brings its tables up to date, and then calls [`ShareCoordinator::caught_up`].
+    CatchUp,
 }
 
 #[derive(Debug, Default)]
@@ -29,6 +34,9 @@ pub struct ShareCoordinator {
     proposals: BTreeMap<Token, (String, Changes)>,
     proposed: u64,
     next_tick: Mono,
+    /// These groups have dead records, and seem to have no topic for them.
+    with_dead: BTreeSet<String>,
+    is_catching_up: bool,
 }
 
 fn step<'a>(view: &View<'a>, state: &ShareGroups, name: &str) -> Step<'a> {
@@ -79,7 +87,10 @@ impl ShareCoordinator {
             _ if name.is_empty() || name.len() > GROUP_ID_BYTES_MAX => Err(GroupError::InvalidGroupId),
             _ if is_taken && group.epoch.is_none() => Err(GroupError::GroupIdNotFound),
             GroupsRequest::Share(request) => call(group, &step, ticket, request.call, applied),
-            GroupsRequest::Offsets { .. } => Ok(Some(GroupsReply::Offsets(applied().unwrap_or_default().offsets()))),
+            GroupsRequest::Offsets { .. } => {
+                let offsets = state.groups.get(&name).map(|group| group.offsets(view.topics));
+                Ok(Some(GroupsReply::Offsets(offsets.unwrap_or_default())))
+            }
             GroupsRequest::Delete { .. } => group.delete().map(|()| Some(GroupsReply::Done)),
             GroupsRequest::Join(_) => Err(GroupError::InconsistentGroupProtocol),
             _ => Err(GroupError::GroupIdNotFound),
@@ -100,6 +111,13 @@ impl ShareCoordinator {
     fn flush(&mut self, step: &Step<'_>, name: &str, actions: &mut Vec<ShareAction>) {
         let group = self.groups.get_mut(name).expect("it was just changed");
         actions.extend(group.woken(step).into_iter().map(|ticket| ShareAction::Answer(ticket, GroupsReply::Done)));
+        if step.settings.dead_letter_topic.is_none() && group.has_new_dead() {
+            self.with_dead.insert(name.to_owned());
+        }
+        if !self.with_dead.is_empty() && !self.is_catching_up {
+            self.is_catching_up = true;
+            actions.push(ShareAction::CatchUp);
+        }
         if !group.changes.is_empty() {
             self.proposed += 1;
             let token = Token(FIRST_TOKEN + self.proposed);
@@ -109,6 +127,25 @@ impl ShareCoordinator {
         if group.epoch.is_none() && group.waiters.is_empty() {
             self.groups.remove(name);
         }
+    }
+
+    /// The tables have all that was confirmed before `time`. Without a time that has failed, and the next tick asks again.
+    pub fn caught_up(&mut self, view: &View<'_>, state: &ShareGroups, time: Option<Mono>) -> Vec<ShareAction> {
+        self.is_catching_up = false;
+        let waiting = mem::take(&mut self.with_dead);
+        let mut actions = Vec::new();
+        let Some(time) = time else { return actions };
+        for name in waiting {
+            let step = step(view, state, &name);
+            if let Some(group) = self.groups.get_mut(&name).filter(|_| step.settings.dead_letter_topic.is_none()) {
+                group.drop_dead(time, &step.settings);
+                if group.has_dead() {
+                    self.with_dead.insert(name.clone());
+                }
+                self.flush(&step, &name, &mut actions);
+            }
+        }
+        actions
     }
 
     #[must_use]
@@ -134,7 +171,11 @@ impl ShareCoordinator {
             self.next_tick = view.now.mono.plus(TICK);
             for name in self.groups.keys().cloned().collect::<Vec<_>>() {
                 let step = step(view, state, &name);
-                self.groups.get_mut(&name).expect("it was just listed").expire(&step);
+                let group = self.groups.get_mut(&name).expect("it was just listed");
+                group.expire(&step);
+                if step.settings.dead_letter_topic.is_none() && group.has_dead() {
+                    self.with_dead.insert(name.clone());
+                }
                 self.flush(&step, &name, &mut actions);
             }
         }

@@ -17,6 +17,7 @@ use base::simulation::{Plant, planted};
 use base::{Mono, Wall};
 
 use super::{Acknowledgement, DeadCause, Missed, Offer, Pending, Progress, ShareSettings, Verdict};
+use crate::limits::SHARE_UNDROPPED_MAX;
 
 #[derive(Clone, Debug)]
 struct Lock {
@@ -28,6 +29,8 @@ struct Lock {
 struct Span {
     records: Pending,
     lock: Option<Lock>,
+    /// When the records were given up, or when this leader took them over.
+    settled: Mono,
 }
 
 #[derive(Debug)]
@@ -75,19 +78,21 @@ impl Span {
             Verdict::Release if self.records.deliveries < settings.deliveries_max => {}
             Verdict::Release => self.records.dead = Some(DeadCause::DeliveredTooOften),
         }
-        self.records.dead.is_some() && settings.dead_letter_topic.is_none()
+        self.settled = now;
+        false
     }
 }
 
 impl Deliveries {
-    pub fn new(Progress { topic, next, pending, topic_partitions, missed }: Progress) -> Deliveries {
+    pub fn new(Progress { topic, next, pending, topic_partitions, missed }: Progress, now: Mono) -> Deliveries {
+        let span = |records| Span { records, lock: None, settled: now };
         Deliveries {
             topic,
             topic_partitions,
             orphaned: None,
             next,
             missed,
-            spans: pending.into_iter().map(|records| (records.first, Span { records, lock: None })).collect(),
+            spans: pending.into_iter().map(|records| (records.first, span(records))).collect(),
         }
     }
 
@@ -106,7 +111,7 @@ impl Deliveries {
         if let Some((_, span)) = self.spans.range_mut(..offset).next_back()
             && offset < span.records.end
         {
-            let second = Span { records: Pending { first: offset, ..span.records }, lock: span.lock.clone() };
+            let second = Span { records: Pending { first: offset, ..span.records }, ..span.clone() };
             span.records.end = offset;
             self.spans.insert(offset, second);
         }
@@ -114,25 +119,46 @@ impl Deliveries {
 
     /// The number of new records that may be delivered.
     fn room(&self, offer: &Offer, settings: &ShareSettings) -> i64 {
-        let pending: i64 = self.spans.values().map(|span| span.records.end - span.records.first).sum();
-        (i64::from(settings.pending_max) - pending).min(offer.end - self.next)
+        let count = |is_dead: bool| -> i64 {
+            let spans = self.spans.values().filter(|span| span.records.dead.is_some() == is_dead);
+            spans.map(|span| span.records.end - span.records.first).sum()
+        };
+        let free = i64::from(settings.pending_max) - count(false);
+        let free = match count(true) {
+            dead if settings.dead_letter_topic.is_some() => free - dead,
+            SHARE_UNDROPPED_MAX.. => 0,
+            _ => free,
+        };
+        free.min(offer.end - self.next)
     }
 
     pub fn has_available(&self, offer: &Offer, settings: &ShareSettings) -> bool {
         self.spans.range(..offer.end).any(|(_, span)| span.is_available()) || self.room(offer, settings) > 0
     }
 
-    /// Drops the records that retention has deleted, and dead ones that have no topic to go to. Returns whether there were any.
-    /// With a time, the deleted ones are noted as missed.
-    pub fn prune(&mut self, log_start: i64, settings: &ShareSettings, now: Option<Wall>) -> bool {
+    pub fn has_dead(&self) -> bool {
+        self.spans.values().any(|span| span.records.dead.is_some())
+    }
+
+    /// Finishes the records that were dead at `time`, without letters. Those that were given up by an outdated limit are
+    /// delivered again instead. Returns whether there were any.
+    pub fn drop_dead(&mut self, time: Mono, settings: &ShareSettings) -> bool {
+        let mut has_changed = false;
+        self.spans.retain(|_, span| {
+            let Some(cause) = span.records.dead.take_if(|_| span.settled <= time) else { return true };
+            has_changed = true;
+            cause == DeadCause::DeliveredTooOften && span.records.deliveries < settings.deliveries_max
+        });
+        has_changed
+    }
+
+    /// Drops the records that retention has deleted. Returns whether there were any. With a time, they are noted as missed.
+    pub fn prune(&mut self, log_start: i64, now: Option<Wall>) -> bool {
         self.split(log_start);
-        let is_obsolete = |first: &i64, span: &mut Span| match span.records.dead {
-            Some(_) => settings.dead_letter_topic.is_none(),
-            None => *first < log_start && span.lock.is_none(),
-        };
+        let is_obsolete =
+            |first: &i64, span: &mut Span| *first < log_start && span.lock.is_none() && span.records.dead.is_none();
         let dropped = Vec::from_iter(self.spans.extract_if(.., is_obsolete).map(|(_, span)| span.records));
-        let unfinished =
-            dropped.iter().filter(|records| records.dead.is_none()).map(|records| records.end - records.first);
+        let unfinished = dropped.iter().map(|records| records.end - records.first);
         let count = unfinished.sum::<i64>() + (log_start - self.next).max(0);
         if let Some(at) = now.filter(|_| count > 0) {
             self.missed = Some(self.missed.unwrap_or_default().plus(Missed { count: count.cast_unsigned(), at }));
@@ -173,10 +199,8 @@ impl Deliveries {
             records.end = records.end.min(records.first + allowance.left).min(offer.end);
             records.deliveries = records.deliveries.saturating_add(1);
             self.split(records.end);
-            self.spans.insert(
-                records.first,
-                Span { records, lock: Some(Lock { member: member.into(), until: now.plus(settings.lock_duration) }) },
-            );
+            let lock = Lock { member: member.into(), until: now.plus(settings.lock_duration) };
+            self.spans.insert(records.first, Span { records, lock: Some(lock), settled: now });
             self.next = self.next.max(records.end);
             allowance.is_unused = false;
             allowance.left -= records.end - records.first;
@@ -221,11 +245,12 @@ impl Deliveries {
     /// Ends the locks that have expired, and those of `member`. Returns whether there were any.
     pub fn release(&mut self, member: Option<&str>, settings: &ShareSettings, now: Mono) -> bool {
         let mut has_changed = false;
-        self.spans.retain(|_, span| {
-            let ends = span.lock.as_ref().is_some_and(|lock| lock.until <= now || Some(&*lock.member) == member);
-            has_changed |= ends;
-            !(ends && span.settle(Verdict::Release, settings, now))
-        });
+        for span in self.spans.values_mut() {
+            if span.lock.as_ref().is_some_and(|lock| lock.until <= now || Some(&*lock.member) == member) {
+                span.settle(Verdict::Release, settings, now);
+                has_changed = true;
+            }
+        }
         has_changed
     }
 }

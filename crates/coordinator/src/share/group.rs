@@ -58,7 +58,8 @@ impl Step<'_> {
     /// A new place at offset `next`, in a topic of which the group knows so many partitions.
     pub fn start(&self, topic: &str, next: i64, partitions: Option<u32>) -> Deliveries {
         let topic_partitions = partitions.filter(|_| self.topics.cluster_version() >= base::ClusterVersion::V5);
-        Deliveries::new(Progress { topic: topic.to_owned(), next, pending: Vec::new(), topic_partitions, missed: None })
+        let progress = Progress { topic: topic.to_owned(), next, pending: Vec::new(), topic_partitions, missed: None };
+        Deliveries::new(progress, self.now)
     }
 }
 
@@ -96,7 +97,11 @@ impl LiveGroup {
         LiveGroup {
             epoch: Some(group.epoch),
             members: group.members.into_iter().map(|(id, member)| (id, (member, now))).collect(),
-            partitions: group.partitions.into_iter().map(|(key, progress)| (key, Deliveries::new(progress))).collect(),
+            partitions: group
+                .partitions
+                .into_iter()
+                .map(|(key, progress)| (key, Deliveries::new(progress, now)))
+                .collect(),
             ..LiveGroup::default()
         }
     }
@@ -189,13 +194,17 @@ impl LiveGroup {
                 && step.may_grow
                 && self.partitions.len() < SHARE_PARTITIONS_MAX
             {
+                if exchange.is_start_uncertain == Some(true) {
+                    result.unplaced.get_or_insert_default().insert(offer.partition);
+                    continue;
+                }
                 let assigned = self.members[member].0.assigned.get(&offer.partition.topic_id).copied();
                 self.partitions.insert(offer.partition, step.start(&offer.topic, offer.initial, assigned));
                 self.changes.partitions.insert(offer.partition);
             }
             let Some(deliveries) = self.partitions.get_mut(&offer.partition) else { continue };
             let wall = (step.topics.cluster_version() >= base::ClusterVersion::V6).then_some(step.wall);
-            if deliveries.prune(offer.log_start, &step.settings, wall) {
+            if deliveries.prune(offer.log_start, wall) {
                 self.changes.partitions.insert(offer.partition);
             }
             let acquired = deliveries.acquire(member, offer, &mut allowance, &step.settings, step.now);
@@ -219,6 +228,24 @@ impl LiveGroup {
         self.changes.partitions.extend(orphans.map(|(key, _)| key));
         for (key, deliveries) in &mut self.partitions {
             if deliveries.release(None, &step.settings, step.now) {
+                self.changes.partitions.insert(*key);
+            }
+        }
+    }
+
+    /// Whether a partition that has just changed has dead records.
+    pub fn has_new_dead(&self) -> bool {
+        self.changes.partitions.iter().filter_map(|key| self.partitions.get(key)).any(Deliveries::has_dead)
+    }
+
+    pub fn has_dead(&self) -> bool {
+        self.partitions.values().any(Deliveries::has_dead)
+    }
+
+    /// Finishes the records that were dead at `time`, without letters.
+    pub fn drop_dead(&mut self, time: Mono, settings: &ShareSettings) {
+        for (key, deliveries) in &mut self.partitions {
+            if deliveries.drop_dead(time, settings) {
                 self.changes.partitions.insert(*key);
             }
         }

@@ -84,6 +84,9 @@ pub struct Exchange {
     pub offers: Vec<Offer>,
     #[n(4)]
     pub records_max: u32,
+    /// The offers' `initial` offsets follow a setting that may be outdated, so the group must not begin there yet.
+    #[n(5)]
+    pub is_start_uncertain: Option<bool>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
@@ -159,6 +162,9 @@ pub struct Exchanged {
     pub refused: BTreeSet<SharePartition>,
     #[n(1)]
     pub acquired: BTreeMap<SharePartition, Vec<Pending>>,
+    /// The offered partitions in which the group has not begun, because the start was uncertain.
+    #[n(2)]
+    pub unplaced: Option<BTreeSet<SharePartition>>,
 }
 
 impl ShareReply {

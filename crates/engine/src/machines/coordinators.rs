@@ -6,7 +6,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use auth::acl::{AclOperation, ResourceType, Subject};
-use base::{ErrorCode, GroupId, Millis, Now, TopicId, hash64};
+use base::{ErrorCode, GroupId, Millis, Mono, Now, TopicId, hash64};
 use coordinator::share::{ShareAction, ShareCall, ShareCoordinator, ShareGroups, ShareSettings};
 use coordinator::{
     Action, Coordinator, Groups, GroupsRequest, InTransaction, Marker, Settings, Ticket, Token, Topics,
@@ -79,6 +79,8 @@ pub(crate) enum CoordinatorEvent {
     Refused(Token),
     /// A partition has the end of a transaction in its log, or is deleted.
     Ended(GroupId, InTransaction),
+    /// The tables have all that was confirmed before this time, if there is one.
+    CaughtUp(Option<Mono>),
     Tick,
 }
 
@@ -87,6 +89,7 @@ pub(crate) enum CoordinatorAction {
     Answer(Ticket, Outcome),
     Propose(Token, PartitionCommand),
     EndIn { partition: GroupId, marker: Marker },
+    CatchUp,
 }
 
 pub(crate) struct KnownTopics<'a>(pub &'a Metadata);
@@ -166,7 +169,7 @@ impl ActiveCoordinator {
         }
     }
 
-    pub fn wake_at(&self) -> Option<base::Mono> {
+    pub fn wake_at(&self) -> Option<Mono> {
         match self {
             Self::Groups(coordinator, shares) => coordinator.wake_at().into_iter().chain(shares.wake_at()).min(),
             Self::Transactions(coordinator) => coordinator.wake_at(),
@@ -204,6 +207,10 @@ fn route_to_group(
             shares.refused(token);
             Vec::new()
         }
+        CoordinatorEvent::CaughtUp(time) => {
+            consumers.caught_up(view, time);
+            shares.caught_up(view, state, time)
+        }
         event => {
             let is_tick = matches!(event, CoordinatorEvent::Tick);
             actions = handle_for_groups(consumers, view, event);
@@ -218,6 +225,7 @@ fn route_to_group(
     actions.extend(of_shares.into_iter().map(|action| match action {
         ShareAction::Propose(token, command) => CoordinatorAction::Propose(token, PartitionCommand::Share(command)),
         ShareAction::Answer(ticket, reply) => CoordinatorAction::Answer(ticket, Ok(Reply::Groups(reply))),
+        ShareAction::CatchUp => CoordinatorAction::CatchUp,
     }));
     actions
 }
@@ -235,7 +243,7 @@ fn handle_for_groups(
         CoordinatorEvent::Applied(token) => coordinator.applied(view, token),
         CoordinatorEvent::Refused(token) => coordinator.refused(view, token),
         CoordinatorEvent::Tick => coordinator.tick(view),
-        CoordinatorEvent::Ended(..) => Vec::new(),
+        CoordinatorEvent::Ended(..) | CoordinatorEvent::CaughtUp(_) => Vec::new(),
     };
     actions.into_iter().map(CoordinatorAction::from).collect()
 }
@@ -254,6 +262,7 @@ fn handle_for_transactions(
         CoordinatorEvent::Refused(token) => coordinator.refused(view, token),
         CoordinatorEvent::Tick => coordinator.tick(view),
         CoordinatorEvent::Ended(partition, transaction) => coordinator.ended(view, partition, transaction),
+        CoordinatorEvent::CaughtUp(_) => Vec::new(),
     };
     actions.into_iter().map(CoordinatorAction::from).collect()
 }
@@ -269,6 +278,7 @@ impl From<Action> for CoordinatorAction {
         match action {
             Action::Propose(token, command) => CoordinatorAction::Propose(token, PartitionCommand::Groups(command)),
             Action::Answer(ticket, reply) => CoordinatorAction::Answer(ticket, Ok(Reply::Groups(reply))),
+            Action::CatchUp => CoordinatorAction::CatchUp,
         }
     }
 }

@@ -112,6 +112,8 @@ pub(crate) enum News {
     },
     /// A coordinator's reply is sent once a quorum has confirmed its leadership.
     AnswerIfLeader(GroupId, Origin, Reply),
+    /// A coordinator here needs current tables.
+    CoordinatorCatchesUp(GroupId),
     /// A replica is gone from here.
     Removed(GroupId),
     /// A partition is gone from the tables.

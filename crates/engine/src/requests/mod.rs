@@ -36,6 +36,7 @@ use crate::core::{NodeCore, Stage};
 use crate::engines::Letter;
 use crate::errors::{busy, error, too_many_writes};
 use crate::limits::STEP_DOWN_HOLD;
+use crate::machines::coordinators::CoordinatorEvent;
 use crate::node::directory::replica_on;
 use crate::origin::{Internal, Origin};
 use crate::replicas::CoordinatorRequest;
@@ -629,6 +630,10 @@ impl NodeCore {
             Internal::VmLeases => self.run_local(|local, view| local.vms.renewed(outcome, view)),
             Internal::VmBarrier => self.run_local(|local, _| local.vms.barrier_done(outcome.is_ok())),
             Internal::GuestBarrier => self.guest_barrier_done(outcome.is_ok()),
+            Internal::CoordinatorBarrier { coordinator, asked } => {
+                let event = CoordinatorEvent::CaughtUp(outcome.is_ok().then_some(asked));
+                self.with_replicas(|replicas, now| replicas.coordinate(coordinator, now, event));
+            }
             Internal::Publish { sequence } => self.control(|controllers, view| {
                 controllers.outbox.published(sequence, outcome.is_ok(), view.metadata, view.now.mono)
             }),

@@ -43,6 +43,8 @@ struct Inner {
     log_reads: watch::Sender<usize>,
     /// A VM of which this node hears only at the next barrier.
     late: Mutex<Option<&'static str>>,
+    /// The same of a topic.
+    late_topic: Mutex<Option<&'static str>>,
 }
 
 struct State {
@@ -112,6 +114,7 @@ impl Node {
             changes: watch::Sender::new(0),
             log_reads: watch::Sender::new(0),
             late: Mutex::default(),
+            late_topic: Mutex::default(),
         };
         let node = Node(Arc::new(inner));
         let mut config = ListenerConfig::new("127.0.0.1:0".parse().unwrap());
@@ -193,6 +196,11 @@ impl Node {
     /// A VM that was made elsewhere, of which this node hears only at the next barrier.
     pub fn create_vm_unheard(&self, name: &'static str) {
         *self.0.late.lock().unwrap() = Some(name);
+    }
+
+    /// The same of a topic with two partitions.
+    pub fn create_unheard(&self, topic: &'static str) {
+        *self.0.late_topic.lock().unwrap() = Some(topic);
     }
 
     /// From now on entries wait until [`Node::commit`].
@@ -465,6 +473,8 @@ impl Node {
             (Target::Here, Request::Barrier) => {
                 let late = self.0.late.lock().unwrap().take();
                 late.into_iter().for_each(|name| self.create_vm(name));
+                let late = self.0.late_topic.lock().unwrap().take();
+                late.into_iter().for_each(|topic| self.create(topic, 2));
                 done(Ok(Reply::Done))
             }
             (Target::Here, Request::ReadLog(read)) => {

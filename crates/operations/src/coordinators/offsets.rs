@@ -26,7 +26,8 @@ pub(crate) async fn committed(
     let GroupsReply::Offsets(mut offsets) = crate::coordinators::ask(call, metadata, group, request).await? else {
         return Err(unexpected());
     };
-    let offsets = offsets.remove(&topic.name).map(|offsets| offsets.partitions).unwrap_or_default();
+    let offsets = offsets.remove(&topic.name).filter(|offsets| offsets.topic_id == topic.topic_id);
+    let offsets = offsets.map(|offsets| offsets.partitions).unwrap_or_default();
     Ok(offsets.into_iter().filter_map(|(at, committed)| Some((usize::try_from(at).ok()?, committed.offset))).collect())
 }
 

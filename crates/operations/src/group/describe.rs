@@ -89,7 +89,7 @@ async fn run(call: Call<Ports>, input: ByName) -> Result<Output, OpError> {
     let GroupsReply::Offsets(mut offsets) = crate::coordinators::ask(&call, &metadata, &group, offsets).await? else {
         return Err(unexpected());
     };
-    offsets.retain(|topic, _| rights::sees_topic(&call, topic));
+    offsets.retain(|topic, offsets| metadata.has_topic(topic, offsets.topic_id) && rights::sees_topic(&call, topic));
     for member in &mut membership.members {
         member.assigned.retain(|(topic, _)| rights::sees_topic(&call, topic));
     }

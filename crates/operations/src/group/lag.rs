@@ -77,9 +77,9 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
         for (reply, one) in join_all(asked).await.into_iter().zip(some) {
             let reply = reply.map_err(|error| unreachable.push(error.message));
             let Ok(GroupsReply::Offsets(mut offsets)) = reply else { continue };
-            offsets.retain(|topic, _| {
+            offsets.retain(|topic, offsets| {
                 let wanted = input.topic.as_ref().is_none_or(|only| only == topic);
-                wanted && metadata.topics.contains_key(topic) && rights::sees_topic(&call, topic)
+                wanted && metadata.has_topic(topic, offsets.topic_id) && rights::sees_topic(&call, topic)
             });
             let each = offsets.iter().flat_map(|(topic, it)| it.partitions.iter().map(move |one| (topic, one)));
             let lags = each.map(|(topic, (partition, committed))| {

@@ -88,6 +88,19 @@ fn topics_that_are_gone_lose_theirs() {
     assert_eq!(world.state(), Some(GroupState::Stable));
 }
 
+#[test]
+fn a_topic_is_not_gone_for_a_node_that_is_cut_off_from_the_tables() {
+    let mut world = World::new();
+    world.commit(&nobody(), "orders", 7).expect("committed");
+    world.topics.clear();
+    world.is_cut_off = true;
+    world.pass(DAY);
+    assert!(world.groups.topic_offsets(GROUP, "orders").is_some());
+    world.is_cut_off = false;
+    world.pass(Millis(1_200_000));
+    assert!(world.groups.topic_offsets(GROUP, "orders").is_none());
+}
+
 /// Otherwise the deletion would come after the commit in the log.
 #[test]
 fn an_offset_that_is_just_committed_does_not_expire() {

@@ -157,6 +157,7 @@ impl Replicas {
                     CoordinatorAction::EndIn { partition, marker } => {
                         self.tell(News::EndTransaction { coordinator: group, partition, marker });
                     }
+                    CoordinatorAction::CatchUp => self.tell(News::CoordinatorCatchesUp(group)),
                 }
             }
         }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use auth::acl::ResourceType;
 use base::limits::REQUEST_DEADLINE_DEFAULT;
+use base::{ErrorCode, Millis};
 use coordinator::{CommittedOffset, GroupsReply, GroupsRequest, TopicOffsets};
+use engine::{Request, Target};
 use futures::future::join_all;
 use itertools::Itertools;
 use kafka_protocol::ResponseError;
@@ -16,7 +18,7 @@ use kafka_protocol::messages::offset_fetch_response::{
 };
 use kafka_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse, TopicName};
 
-use super::{ask, member, text, unexpected};
+use super::{Failure, ask, member, text, unexpected};
 use crate::api::distinct;
 use crate::call::Call;
 use crate::topics::View;
@@ -25,6 +27,7 @@ use crate::topics::View;
 const OWN_ERROR_SINCE: i16 = 2;
 /// Since when one request may ask for several groups (KIP-709).
 const SEVERAL_SINCE: i16 = 8;
+const CATCH_UP_WITHIN: Millis = Millis(2_000);
 
 pub(crate) async fn answer(call: Arc<Call>, request: OffsetFetchRequest) -> OffsetFetchResponse {
     let stable = request.require_stable;
@@ -44,7 +47,6 @@ async fn look_up(call: &Call, stable: bool, group: OffsetFetchRequestGroup) -> O
         wanted.values_mut().for_each(|indexes| *indexes = distinct(std::mem::take(indexes)));
         wanted
     });
-    let view = call.view(false);
     let (group, topics) = (text(&group_id), wanted.clone());
     // Admin clients and members of classic groups do not say who they are.
     let member_id = member_id.unwrap_or_default();
@@ -57,7 +59,15 @@ async fn look_up(call: &Call, stable: bool, group: OffsetFetchRequestGroup) -> O
     };
     let answer = ask(call, &group_id, REQUEST_DEADLINE_DEFAULT, request);
     let response = OffsetFetchResponseGroup::default().with_group_id(group_id);
-    let error = match answer.await {
+    let mut answer = answer.await;
+    if let Ok(GroupsReply::Offsets(found) | GroupsReply::StableOffsets { offsets: found, .. }) = &answer
+        && let Err(failure) = catch_up_with(call, found).await
+        && wanted.is_some()
+    {
+        answer = Err(failure);
+    }
+    let view = call.view(false);
+    let error = match answer {
         Ok(GroupsReply::Offsets(found)) => return response.with_topics(describe(&view, wanted, found)),
         Ok(GroupsReply::StableOffsets { offsets, undecided }) => {
             let mut topics = describe(&view, wanted, offsets);
@@ -88,6 +98,16 @@ async fn look_up(call: &Call, stable: bool, group: OffsetFetchRequestGroup) -> O
     response.with_topics(topics)
 }
 
+/// Offsets of an unknown topic are left out, and their consumer then skips to the end. So the tables must be current first.
+async fn catch_up_with(call: &Call, found: &BTreeMap<String, TopicOffsets>) -> Result<(), Failure> {
+    let metadata = call.broker.metadata();
+    if found.iter().all(|(name, offsets)| metadata.has_topic(name, offsets.topic_id)) {
+        return Ok(());
+    }
+    let barrier = call.request(Target::Here, CATCH_UP_WITHIN, Request::Barrier).await;
+    barrier.map(drop).map_err(|_| Failure::Failed(ErrorCode::NotLeader))
+}
+
 /// What is committed of what was asked for; of everything if `wanted` is `None`.
 fn describe(
     view: &View,
@@ -95,8 +115,7 @@ fn describe(
     mut found: BTreeMap<String, TopicOffsets>,
 ) -> Vec<OffsetFetchResponseTopics> {
     // Offsets of a topic that was deleted mean nothing in a later one of its name.
-    found
-        .retain(|name, offsets| view.metadata.topics.get(name).is_some_and(|topic| topic.topic_id == offsets.topic_id));
+    found.retain(|name, offsets| view.metadata.has_topic(name, offsets.topic_id));
     found.retain(|name, _| view.caller.sees(ResourceType::Topic, name));
     let all = |found: &BTreeMap<String, TopicOffsets>| {
         found.iter().map(|(name, offsets)| (name.clone(), offsets.partitions.keys().copied().collect())).collect()

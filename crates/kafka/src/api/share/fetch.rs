@@ -1,14 +1,16 @@
 //! ShareFetch (key 78) and ShareAcknowledge (key 79). Acknowledging and acquiring take one round to the coordinator together.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use base::Millis;
 use coordinator::GroupsReply;
 use coordinator::limits::GROUP_ID_BYTES_MAX;
 use coordinator::share::{
     Exchange, Exchanged, Offer, ShareCall, SharePartition, ShareReply, ShareSettings, StartPosition, Verdict,
 };
+use engine::{Request, Target};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use kafka_protocol::ResponseError;
@@ -30,6 +32,8 @@ use crate::topics::{TopicRef, View};
 /// A response takes no further batch once it has this size.
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 const STORE_WAIT_MAX: Duration = Duration::from_secs(4);
+/// The records of other partitions are locked while a fetch waits for current tables.
+const CATCH_UP_WITHIN: Millis = Millis(500);
 const WAIT_MS_MAX: u32 = 5_000;
 /// Clients know no error for a coordinator that a partition's leader cannot reach. After this one they try again.
 const UNAVAILABLE: ResponseError = ResponseError::NotLeaderOrFollower;
@@ -88,10 +92,12 @@ impl<'a> Fetch<'a> {
         let deadline = Instant::now()
             + Duration::from_millis(u32::try_from(self.request.wait_ms).unwrap_or(0).min(WAIT_MS_MAX).into());
         let mut exchange = self.acknowledgements();
+        let mut has_placed = false;
         loop {
             let readable = self.readable().await;
             exchange.offers.clone_from(&readable.offers);
             exchange.records_max = self.request.records_max.max(0).unsigned_abs();
+            exchange.is_start_uncertain = Some(true);
             let Some(exchanged) = self.exchange(std::mem::take(&mut exchange)).await else {
                 // Without a pause, clients would ask again at once.
                 sleep_until(deadline).await;
@@ -99,10 +105,15 @@ impl<'a> Fetch<'a> {
             };
             self.read(&readable, &exchanged, lease, deadline).await;
             let has_news = self.response.partitions.values().any(|it| it.error.is_some() || !it.acquired.is_empty());
+            let is_placed = match &exchanged.unplaced {
+                Some(unplaced) => self.place(&readable.offers, unplaced).await,
+                None => false,
+            };
+            let asks_again_at_once = is_placed && !std::mem::replace(&mut has_placed, true);
             if has_news
                 || self.request.records_max <= 0
-                || Instant::now() >= deadline
-                || timeout_at(deadline, self.wait(readable)).await.is_err()
+                || !asks_again_at_once
+                    && (Instant::now() >= deadline || timeout_at(deadline, self.wait(readable)).await.is_err())
             {
                 return self.response;
             }
@@ -112,6 +123,33 @@ impl<'a> Fetch<'a> {
                 _ => return self.response,
             }
         }
+    }
+
+    /// Lets the group begin in partitions that it has never read, and returns whether it has. That is final, and follows a
+    /// setting that may have been made a moment ago, so it needs current tables.
+    async fn place(&mut self, offers: &[Offer], unplaced: &BTreeSet<SharePartition>) -> bool {
+        for offer in offers.iter().filter(|offer| unplaced.contains(&offer.partition)) {
+            self.session.state.lock().first_ends.entry(offer.partition).or_insert(offer.end);
+        }
+        if self.call.request(Target::Here, CATCH_UP_WITHIN, Request::Barrier).await.is_err() {
+            return false;
+        }
+        self.settings = self.call.broker.metadata().share_settings(&self.request.group);
+        let (view, until) = (self.call.view(true), self.store_deadline());
+        let mut readable = Readable::default();
+        for key in unplaced {
+            // The next round reports a partition that has become unreadable.
+            let _ = self.offer(&view, *key, None, until, &mut readable).await;
+        }
+        let mut offers = readable.offers;
+        for offer in offers.iter_mut().filter(|_| self.settings.start == StartPosition::Latest) {
+            offer.initial = self.session.state.lock().first_ends.get(&offer.partition).copied().unwrap_or(offer.end);
+        }
+        let is_placed = self.exchange(Exchange { offers, ..Exchange::default() }).await.is_some();
+        if is_placed {
+            self.session.state.lock().first_ends.retain(|key, _| !unplaced.contains(key));
+        }
+        is_placed
     }
 
     /// Any node can pass acknowledgements on, so they outlast a change of the partition's leader.

@@ -36,6 +36,8 @@ pub(super) struct State {
     next_epoch: i32,
     /// Each with the offset at which a new group would begin, if that had to be looked up by time.
     pub partitions: BTreeMap<SharePartition, Option<i64>>,
+    /// The ends of partitions when they were first asked for, as long as the group waits to begin in them.
+    pub first_ends: BTreeMap<SharePartition, i64>,
     /// The partitions in which the member may have locks, unless it has gone on to read them from another node.
     pub locked: BTreeSet<SharePartition>,
     /// The fetches of this session so far. Its epoch will not do, because acknowledgements raise that too.
@@ -64,6 +66,7 @@ impl Sessions {
                 let state = State {
                     next_epoch: OPEN,
                     partitions: BTreeMap::new(),
+                    first_ends: BTreeMap::new(),
                     locked,
                     fetches: 0,
                     memory: call.sessions.lease(connection.host),
@@ -100,6 +103,7 @@ impl State {
         }
         for key in &request.forgotten {
             self.partitions.remove(key);
+            self.first_ends.remove(key);
             self.locked.remove(key);
         }
         Ok(())
