@@ -4,6 +4,7 @@
 //!   from the log alone.
 //! - [`Coordinator`]: what the leader of such a group of replicas knows besides: who is joining, who waits for an answer, when a
 //!   session ends. It begins from the replicated state, so a stable group goes on after a failover.
+//! - [`Gate`]: requests pass it first, and wait there while the node's tables may be too old for them.
 //!
 //! ```text
 //!  GroupsRequest --> Coordinator::request --> Action::Propose --> (log) --> Groups::apply --> Coordinator::applied
@@ -15,6 +16,7 @@
 
 mod assignor;
 mod coordinator;
+mod gate;
 pub mod limits;
 mod pattern;
 mod request;
@@ -26,6 +28,7 @@ mod transactions;
 mod undecided;
 
 pub use coordinator::{Action, Coordinator, Ticket, Token, Topics, View};
+pub use gate::{Gate, GateAction};
 pub use pattern::Pattern;
 pub use request::*;
 pub use settings::Settings;

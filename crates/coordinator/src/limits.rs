@@ -60,6 +60,10 @@ pub const SHARE_MEMBERS_MAX: usize = 1_000;
 pub const SHARE_TOPICS_MAX: usize = 100;
 /// Partitions that one share group reads.
 pub const SHARE_PARTITIONS_MAX: usize = 10_000;
+/// Requests that wait for current tables. Further ones are told to try again.
+pub const GATE_HELD_MAX: usize = 1_000;
+/// A new leader brings its tables up to date after this time, unless a request has needed that earlier.
+pub const TABLES_CHECK: Millis = Millis(OFFSETS_CHECK.0 / 2);
 /// Dead records of one partition that wait for current tables before they are dropped. With more, it delivers no new ones.
 pub const SHARE_UNDROPPED_MAX: i64 = 10_000;
 /// Size of the share groups of one coordinator, above which it takes no new members or partitions.

@@ -1,12 +1,11 @@
-//! Offsets that nobody has used for long, and those of topics that are gone (KIP-211). A topic counts as gone only by tables
-//! that have just been brought up to date.
+//! Offsets that nobody has used for long, and those of topics that are gone (KIP-211).
 
 use std::collections::BTreeSet;
 
 use base::{Millis, Mono, Wall};
 
 use super::subscribed::Readers;
-use super::{Action, Coordinator, Proposal, View};
+use super::{Coordinator, Proposal, View};
 use crate::limits::{OFFSETS_CHECK, OFFSETS_CHECK_PAUSE, OFFSETS_CHECK_STEP, OFFSETS_OF_UNKNOWN_TOPIC_KEPT};
 use crate::{CommittedOffset, GroupsCommand, TopicOffsets, TopicPartitions};
 
@@ -17,20 +16,11 @@ pub(super) struct Expiry {
     /// The next group to look at, or one of which only a part has been looked at: up to this topic.
     group: String,
     topic: Option<String>,
-    /// The tables have all that was confirmed before this time.
-    current: Option<Mono>,
-    /// The check has passed over a topic that seems to be gone, and is repeated once the tables are current.
-    awaits_tables: bool,
 }
 
 impl Expiry {
     pub fn begin(now: Mono) -> Expiry {
-        Expiry { next: now.plus(OFFSETS_CHECK), group: String::new(), topic: None, current: None, awaits_tables: false }
-    }
-
-    /// Whether the tables know every topic that had offsets [`OFFSETS_OF_UNKNOWN_TOPIC_KEPT`] ago.
-    fn trusts_tables(&self, now: Mono) -> bool {
-        self.current.is_some_and(|time| now.since(time) < OFFSETS_OF_UNKNOWN_TOPIC_KEPT)
+        Expiry { next: now.plus(OFFSETS_CHECK), group: String::new(), topic: None }
     }
 }
 
@@ -42,21 +32,9 @@ struct Found {
     keeps: bool,
     /// The step ended after this topic.
     unfinished: Option<String>,
-    /// The tables lack a topic, but may be old.
-    doubts_tables: bool,
 }
 
 impl Coordinator {
-    /// The tables have all that was confirmed before `time`. Without a time that has failed, and the next check asks again.
-    pub fn caught_up(&mut self, view: &View<'_>, time: Option<Mono>) {
-        let was_waiting = std::mem::take(&mut self.expiry.awaits_tables);
-        self.expiry.current = self.expiry.current.max(time);
-        if was_waiting && self.expiry.trusts_tables(view.now.mono) {
-            let next = view.now.mono.plus(OFFSETS_CHECK_PAUSE);
-            self.expiry = Expiry { next, current: self.expiry.current, ..Expiry::begin(view.now.mono) };
-        }
-    }
-
     /// One step, if it is time.
     pub(super) fn expire(&mut self, view: &View<'_>) {
         let now = view.now.mono;
@@ -83,11 +61,7 @@ impl Coordinator {
                 continue;
             }
             let is_live = self.groups.contains_key(name) || self.consumers.contains_key(name);
-            let is_current = self.expiry.trusts_tables(now);
-            let found = look_through(view, is_current, name, &self.readers(view, name), after.as_deref(), &mut left);
-            if found.doubts_tables && !std::mem::replace(&mut self.expiry.awaits_tables, true) {
-                self.answers.actions.push(Action::CatchUp);
-            }
+            let found = look_through(view, name, &self.readers(view, name), after.as_deref(), &mut left);
             let whole = after.is_none() && found.unfinished.is_none();
             if whole && !found.keeps && !is_live {
                 self.propose_delete(name.to_owned(), None);
@@ -106,14 +80,7 @@ impl Coordinator {
 }
 
 /// Looks at the group's topics, beginning behind `after`, and at no more than `left`.
-fn look_through(
-    view: &View<'_>,
-    is_current: bool,
-    name: &str,
-    readers: &Readers<'_>,
-    after: Option<&str>,
-    left: &mut usize,
-) -> Found {
+fn look_through(view: &View<'_>, name: &str, readers: &Readers<'_>, after: Option<&str>, left: &mut usize) -> Found {
     let mut found = Found::default();
     let mut last = None;
     for (topic, offsets) in view.groups.offsets_after(name, after) {
@@ -127,9 +94,9 @@ fn look_through(
             Readers::None { since } => Some(*since),
             Readers::Members(subscribed) => (!subscribed.contains(topic)).then_some(i64::MIN),
         };
-        let gone = view.topics.topic(topic).is_none_or(|(topic_id, _)| topic_id != offsets.topic_id);
-        found.doubts_tables |= gone && !is_current;
-        let expired = expired(offsets, unused, gone && is_current, view.settings.offsets_retention, view.now.wall);
+        let gone = view.topics.is_informed()
+            && view.topics.topic(topic).is_none_or(|(topic_id, _)| topic_id != offsets.topic_id);
+        let expired = expired(offsets, unused, gone, view.settings.offsets_retention, view.now.wall);
         found.keeps |= expired.len() < offsets.partitions.len();
         if !expired.is_empty() {
             found.expired.insert(topic.to_owned(), expired);

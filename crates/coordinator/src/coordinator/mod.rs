@@ -46,14 +46,17 @@ pub enum Action {
     Propose(Token, GroupsCommand),
     /// Each ticket gets exactly one answer.
     Answer(Ticket, GroupsReply),
-    /// The node brings its tables up to date, and then calls [`Coordinator::caught_up`].
-    CatchUp,
 }
 
 /// The topics of the cluster, as far as this node knows them.
 pub trait Topics {
     /// A topic's id and how many partitions it has.
     fn topic(&self, name: &str) -> Option<(TopicId, u32)>;
+
+    /// Whether a topic in which a group has a position is certainly gone if it is not known. See [`Gate`](crate::Gate).
+    fn is_informed(&self) -> bool {
+        true
+    }
 
     /// The settings of a share group.
     fn share_settings(&self, _group: &str) -> crate::share::ShareSettings {

@@ -127,12 +127,10 @@ fn adds_partitions(view: &View<'_>, group: &str, topics: &[TopicCommit]) -> bool
     })
 }
 
-/// What is committed, of all topics or those named. The caller leaves out an earlier topic with the same name by its id, because
-/// this node's tables may lag. Some callers of 0.4.0 do not.
+/// What is committed, of all topics or those named. Of an earlier topic with the same name, nothing.
 pub(super) fn read(view: &View<'_>, group: &str, topics: Option<TopicPartitions>) -> BTreeMap<String, TopicOffsets> {
     let is_current = |topic: &str, offsets: &TopicOffsets| {
-        view.topics.cluster_version() >= base::ClusterVersion::V6
-            || view.topics.topic(topic).is_none_or(|(topic_id, _)| topic_id == offsets.topic_id)
+        view.topics.topic(topic).is_none_or(|(topic_id, _)| topic_id == offsets.topic_id)
     };
     let Some(topics) = topics else {
         let all = view.groups.offsets(group).filter(|(topic, offsets)| is_current(topic, offsets));

@@ -41,16 +41,9 @@ impl ShareGroup {
         ShareGroup { partitions: self.partitions.clone().into_iter().filter(exists).collect(), ..self.clone() }
     }
 
-    /// The start offsets, also in topics that `tables` lack, because they may lag. Of two topics with one name, the one in the
-    /// tables is meant.
-    pub(super) fn offsets(&self, tables: &dyn Topics) -> BTreeMap<String, TopicOffsets> {
-        let is_known = |key: &SharePartition, progress: &Progress| {
-            tables.topic(&progress.topic).is_some_and(|(id, _)| id == key.topic_id)
-        };
-        let (known, unknown): (Vec<_>, Vec<_>) = self.partitions.iter().partition(|(key, it)| is_known(key, it));
-        let unknown = unknown.into_iter().filter(|_| tables.cluster_version() >= base::ClusterVersion::V6);
+    pub(super) fn offsets(&self) -> BTreeMap<String, TopicOffsets> {
         let mut topics = BTreeMap::new();
-        for (key, progress) in known.into_iter().chain(unknown) {
+        for (key, progress) in &self.partitions {
             let offset = CommittedOffset {
                 offset: progress.start(),
                 leader_epoch: -1,
@@ -64,9 +57,7 @@ impl ShareGroup {
             let topic = topics
                 .entry(progress.topic.clone())
                 .or_insert(TopicOffsets { topic_id: key.topic_id, partitions: BTreeMap::new() });
-            if topic.topic_id == key.topic_id {
-                topic.partitions.insert(key.index, offset);
-            }
+            topic.partitions.insert(key.index, offset);
         }
         topics
     }
@@ -88,7 +79,7 @@ impl ShareGroups {
                         |(topic, TopicOffsets { topic_id, partitions })| TopicCommit { topic, topic_id, partitions };
                     state.apply(GroupsCommand::Commit {
                         group: name.clone(),
-                        topics: group.current(topics).offsets(topics).into_iter().map(commit).collect(),
+                        topics: group.current(topics).offsets().into_iter().map(commit).collect(),
                     });
                 }
                 _ => return,

@@ -87,10 +87,7 @@ impl ShareCoordinator {
             _ if name.is_empty() || name.len() > GROUP_ID_BYTES_MAX => Err(GroupError::InvalidGroupId),
             _ if is_taken && group.epoch.is_none() => Err(GroupError::GroupIdNotFound),
             GroupsRequest::Share(request) => call(group, &step, ticket, request.call, applied),
-            GroupsRequest::Offsets { .. } => {
-                let offsets = state.groups.get(&name).map(|group| group.offsets(view.topics));
-                Ok(Some(GroupsReply::Offsets(offsets.unwrap_or_default())))
-            }
+            GroupsRequest::Offsets { .. } => Ok(Some(GroupsReply::Offsets(applied().unwrap_or_default().offsets()))),
             GroupsRequest::Delete { .. } => group.delete().map(|()| Some(GroupsReply::Done)),
             GroupsRequest::Join(_) => Err(GroupError::InconsistentGroupProtocol),
             _ => Err(GroupError::GroupIdNotFound),

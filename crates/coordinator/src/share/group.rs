@@ -221,7 +221,8 @@ impl LiveGroup {
             self.members.extract_if(.., |_, (_, heard)| step.now.since(*heard) >= step.settings.session_timeout);
         self.changes.members.extend(silent.map(|(id, _)| id));
         let orphans = self.partitions.extract_if(.., |key, deliveries| {
-            let is_gone = step.topics.topic(&deliveries.topic).is_none_or(|(id, _)| id != key.topic_id);
+            let is_gone = step.topics.is_informed()
+                && step.topics.topic(&deliveries.topic).is_none_or(|(id, _)| id != key.topic_id);
             deliveries.orphaned = is_gone.then(|| deliveries.orphaned.unwrap_or(step.now));
             deliveries.orphaned.is_some_and(|since| step.now.since(since) >= ORPHANS_KEPT)
         });

@@ -119,7 +119,7 @@ pub struct ShareCommand {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct ShareGroups {
     #[cbor(n(0), with = "wire::ord_map")]
-    pub(super) groups: OrdMap<String, ShareGroup>,
+    pub(crate) groups: OrdMap<String, ShareGroup>,
     /// About the encoded size.
     #[n(1)]
     pub(super) bytes: usize,

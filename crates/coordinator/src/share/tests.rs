@@ -340,14 +340,3 @@ fn a_group_does_not_begin_at_an_uncertain_start_but_goes_on_where_it_has_begun()
     assert_eq!(fetch(0, None), (Some(0), false));
     assert_eq!(fetch(8, Some(true)), (Some(1), false));
 }
-
-#[test]
-fn offsets_include_topics_that_the_tables_lack_unless_a_known_one_has_the_name() {
-    let place = |id, topic: &str, next| {
-        let key = SharePartition { topic_id: TopicId([id; 16]), index: 0 };
-        (key, Progress { topic: topic.into(), next, ..Progress::default() })
-    };
-    let partitions = [place(0, "t", 5), place(1, "t", 6), place(2, "restored", 7)].into_iter().collect();
-    let offsets = ShareGroup { partitions, ..ShareGroup::default() }.offsets(&Tables(None));
-    assert_eq!(["t", "restored"].map(|topic| offsets[topic].partitions[&0].offset), [6, 7]);
-}

@@ -9,8 +9,9 @@ use auth::acl::{AclOperation, ResourceType, Subject};
 use base::{ErrorCode, GroupId, Millis, Mono, Now, TopicId, hash64};
 use coordinator::share::{ShareAction, ShareCall, ShareCoordinator, ShareGroups, ShareSettings};
 use coordinator::{
-    Action, Coordinator, Groups, GroupsRequest, InTransaction, Marker, Settings, Ticket, Token, Topics,
-    TransactionAction, TransactionCoordinator, Transactions, TransactionsRequest, TransactionsView, View,
+    Action, Coordinator, Gate, GateAction, GroupError, Groups, GroupsReply, GroupsRequest, InTransaction, Marker,
+    Settings, Ticket, Token, Topics, TransactionAction, TransactionCoordinator, Transactions, TransactionsRequest,
+    TransactionsView, View,
 };
 use metadata::{CoordinatorKind, Metadata, cluster_settings};
 use stream::PartitionCommand;
@@ -33,8 +34,15 @@ pub(crate) struct Coordinating {
 
 /// The coordinator that runs on the leader. It is dropped when the leadership ends.
 pub(crate) enum ActiveCoordinator {
-    Groups(Box<Coordinator>, ShareCoordinator),
+    Groups(Box<GroupCoordinators>),
     Transactions(Box<TransactionCoordinator>),
+}
+
+/// The coordinators of consumer groups and of share groups, with the gate before them.
+pub(crate) struct GroupCoordinators {
+    gate: Gate,
+    consumers: Coordinator,
+    shares: ShareCoordinator,
 }
 
 /// A client's request to a coordinator.
@@ -92,38 +100,52 @@ pub(crate) enum CoordinatorAction {
     CatchUp,
 }
 
-pub(crate) struct KnownTopics<'a>(pub &'a Metadata);
+pub(crate) struct KnownTopics<'a> {
+    metadata: &'a Metadata,
+    is_informed: bool,
+}
+
+impl<'a> KnownTopics<'a> {
+    pub fn new(metadata: &'a Metadata) -> Self {
+        KnownTopics { metadata, is_informed: false }
+    }
+}
 
 impl Topics for KnownTopics<'_> {
     fn topic(&self, name: &str) -> Option<(TopicId, u32)> {
-        let topic = self.0.topics.get(name)?;
+        let topic = self.metadata.topics.get(name)?;
         Some((topic.topic_id, u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX)))
     }
 
+    fn is_informed(&self) -> bool {
+        // A restore commits offsets before their topics appear.
+        self.is_informed && self.metadata.restoring().is_none_or(|staged| staged.topics.is_empty())
+    }
+
     fn share_settings(&self, group: &str) -> ShareSettings {
-        self.0.share_settings(group)
+        self.metadata.share_settings(group)
     }
 
     fn cluster_version(&self) -> base::ClusterVersion {
-        self.0.cluster_version
+        self.metadata.cluster_version
     }
 
     fn has_running_job(&self, group: &str) -> bool {
-        self.0.running_job_of_group(group).is_some()
+        self.metadata.running_job_of_group(group).is_some()
     }
 
     fn names(&self) -> Box<dyn Iterator<Item = &str> + '_> {
-        Box::new(self.0.topics.keys().map(String::as_str))
+        Box::new(self.metadata.topics.keys().map(String::as_str))
     }
 
     fn visible_to<'a>(&self, subject: Option<&Subject>, names: &'a [String]) -> Vec<&'a String> {
-        let rights = self.0.kafka_rights(subject.cloned());
+        let rights = self.metadata.kafka_rights(subject.cloned());
         names.iter().filter(|name| rights.check(AclOperation::Describe, ResourceType::Topic, name).is_ok()).collect()
     }
 
     fn version(&self) -> u64 {
         // A new partition raises the first number, and a deleted one lowers the second.
-        hash64(&[self.0.groups_given_out(), self.0.partitions.len() as u64, self.0.acls.digest()])
+        hash64(&[self.metadata.groups_given_out(), self.metadata.partitions.len() as u64, self.metadata.acls.digest()])
     }
 }
 
@@ -141,10 +163,11 @@ impl ActiveCoordinator {
         match kind {
             CoordinatorKind::ConsumerGroups => {
                 let shares = view.share_groups.map(|state| ShareCoordinator::begin(state, view.now.mono));
-                Self::Groups(
-                    Box::new(view.with_groups(|view| Coordinator::begin(view, seed))),
-                    shares.unwrap_or_default(),
-                )
+                Self::Groups(Box::new(GroupCoordinators {
+                    gate: Gate::begin(view.now.mono),
+                    consumers: view.with_groups(|view| Coordinator::begin(view, seed)),
+                    shares: shares.unwrap_or_default(),
+                }))
             }
             CoordinatorKind::Transactions => {
                 Self::Transactions(Box::new(view.with_transactions(None, TransactionCoordinator::begin)))
@@ -154,10 +177,11 @@ impl ActiveCoordinator {
 
     pub fn handle(&mut self, view: &CoordinatorView<'_>, event: CoordinatorEvent) -> Vec<CoordinatorAction> {
         match self {
-            Self::Groups(coordinator, shares) => {
+            Self::Groups(coordinators) => {
                 let none = ShareGroups::default();
                 let state = view.share_groups.unwrap_or(&none);
-                view.with_groups(|view| route_to_group(coordinator, shares, state, view, event))
+                let topics = KnownTopics { is_informed: coordinators.gate.is_informed(), ..view.topics };
+                view.with_groups(|view| coordinators.handle(state, &View { topics: &topics, ..*view }, event))
             }
             Self::Transactions(coordinator) => {
                 let producer_id = match &event {
@@ -171,7 +195,9 @@ impl ActiveCoordinator {
 
     pub fn wake_at(&self) -> Option<Mono> {
         match self {
-            Self::Groups(coordinator, shares) => coordinator.wake_at().into_iter().chain(shares.wake_at()).min(),
+            Self::Groups(it) => {
+                [it.gate.wake_at(), it.consumers.wake_at(), it.shares.wake_at()].into_iter().flatten().min()
+            }
             Self::Transactions(coordinator) => coordinator.wake_at(),
         }
     }
@@ -179,9 +205,44 @@ impl ActiveCoordinator {
     /// Ends the coordinator, and returns the tickets that it has not answered.
     pub fn end(self) -> Vec<Ticket> {
         match self {
-            Self::Groups(coordinator, shares) => [coordinator.end(), shares.end()].concat(),
+            Self::Groups(it) => [it.gate.end(), it.consumers.end(), it.shares.end()].concat(),
             Self::Transactions(coordinator) => coordinator.end(),
         }
+    }
+}
+
+impl GroupCoordinators {
+    fn handle(&mut self, state: &ShareGroups, view: &View<'_>, event: CoordinatorEvent) -> Vec<CoordinatorAction> {
+        let GroupCoordinators { gate, consumers, shares } = self;
+        let mut route = |event| route_to_group(consumers, shares, state, view, event);
+        let mut actions = Vec::new();
+        let of_gate = match event {
+            CoordinatorEvent::Request(ticket, CoordinatorRequest::Groups(request)) => {
+                gate.request(view, state, ticket, request)
+            }
+            event => {
+                let of_gate = match event {
+                    CoordinatorEvent::CaughtUp(time) => gate.caught_up(view, time),
+                    CoordinatorEvent::Tick => gate.tick(view.now.mono),
+                    _ => Vec::new(),
+                };
+                actions = route(event);
+                of_gate
+            }
+        };
+        for action in of_gate {
+            match action {
+                GateAction::Pass(ticket, request) => {
+                    actions.extend(route(CoordinatorEvent::Request(ticket, CoordinatorRequest::Groups(request))));
+                }
+                GateAction::Refuse(ticket) => {
+                    let refusal = Reply::Groups(GroupsReply::Refused(GroupError::Busy));
+                    actions.push(CoordinatorAction::Answer(ticket, Ok(refusal)));
+                }
+                GateAction::CatchUp => actions.push(CoordinatorAction::CatchUp),
+            }
+        }
+        actions
     }
 }
 
@@ -207,10 +268,7 @@ fn route_to_group(
             shares.refused(token);
             Vec::new()
         }
-        CoordinatorEvent::CaughtUp(time) => {
-            consumers.caught_up(view, time);
-            shares.caught_up(view, state, time)
-        }
+        CoordinatorEvent::CaughtUp(time) => shares.caught_up(view, state, time),
         event => {
             let is_tick = matches!(event, CoordinatorEvent::Tick);
             actions = handle_for_groups(consumers, view, event);
@@ -278,7 +336,6 @@ impl From<Action> for CoordinatorAction {
         match action {
             Action::Propose(token, command) => CoordinatorAction::Propose(token, PartitionCommand::Groups(command)),
             Action::Answer(ticket, reply) => CoordinatorAction::Answer(ticket, Ok(Reply::Groups(reply))),
-            Action::CatchUp => CoordinatorAction::CatchUp,
         }
     }
 }
@@ -299,7 +356,7 @@ impl From<TransactionAction> for CoordinatorAction {
 
 impl CoordinatorView<'_> {
     fn settings(&self) -> Settings {
-        let number = |setting| self.topics.0.cluster_number(setting);
+        let number = |setting| self.topics.metadata.cluster_number(setting);
         Settings {
             session_timeout_min: Millis(number(&cluster_settings::SESSION_TIMEOUT_MIN)),
             session_timeout_max: Millis(number(&cluster_settings::SESSION_TIMEOUT_MAX)),

@@ -186,7 +186,6 @@ impl World {
         for action in actions {
             match action {
                 Action::Answer(ticket, reply) => self.groups_answered(ticket, &reply),
-                Action::CatchUp => unreachable!("the topic is never deleted"),
                 Action::Propose(token, command) => {
                     self.groups.log.push_back((token, command));
                     let delay = self.random.between(1, 40);

@@ -11,7 +11,7 @@ use stream::mirror::source::{Position, SourceGroup};
 
 use super::positions::Positions;
 use super::{ANSWER_WITHIN, Link, obstacle};
-use crate::Result;
+use crate::{Failure, Result};
 
 impl Link {
     pub(super) async fn copy_share_group(
@@ -81,7 +81,9 @@ impl Link {
         match self.ask_coordinator(name, ShareCall::Describe.to(name)).await? {
             GroupsReply::Share(ShareReply::Described(here)) => Ok(here),
             // If it is a consumer group here, a reset says so.
-            _ => Ok(ShareGroup::default()),
+            GroupsReply::Refused(GroupError::GroupIdNotFound) => Ok(ShareGroup::default()),
+            GroupsReply::Refused(error) => Err(obstacle(error.to_string())),
+            _ => Err(Failure::unexpected_reply()),
         }
     }
 

@@ -89,16 +89,31 @@ fn topics_that_are_gone_lose_theirs() {
 }
 
 #[test]
-fn a_topic_is_not_gone_for_a_node_that_is_cut_off_from_the_tables() {
+fn a_topic_is_not_gone_for_a_node_whose_tables_may_be_old() {
+    struct Uninformed;
+
+    impl Topics for Uninformed {
+        fn topic(&self, _: &str) -> Option<(TopicId, u32)> {
+            None
+        }
+
+        fn is_informed(&self) -> bool {
+            false
+        }
+
+        fn names(&self) -> Box<dyn Iterator<Item = &str> + '_> {
+            Box::new(std::iter::empty())
+        }
+
+        fn version(&self) -> u64 {
+            0
+        }
+    }
+
     let mut world = World::new();
     world.commit(&nobody(), "orders", 7).expect("committed");
-    world.topics.clear();
-    world.is_cut_off = true;
-    world.pass(DAY);
-    assert!(world.groups.topic_offsets(GROUP, "orders").is_some());
-    world.is_cut_off = false;
-    world.pass(Millis(1_200_000));
-    assert!(world.groups.topic_offsets(GROUP, "orders").is_none());
+    let now = Now { mono: world.now.mono.plus(DAY), wall: world.now.wall.plus(DAY) };
+    assert!(world.coordinator.tick(&View { topics: &Uninformed, now, ..*view!(world) }).is_empty());
 }
 
 /// Otherwise the deletion would come after the commit in the log.

@@ -45,8 +45,6 @@ struct World {
     log: VecDeque<(Token, GroupsCommand)>,
     /// Entries are applied only by [`World::apply`].
     log_is_slow: bool,
-    /// The tables cannot be brought up to date.
-    is_cut_off: bool,
     answers: BTreeMap<Ticket, GroupsReply>,
     asked: u64,
     leaderships: u64,
@@ -84,7 +82,6 @@ impl World {
             coordinator,
             log: VecDeque::new(),
             log_is_slow: false,
-            is_cut_off: false,
             answers: BTreeMap::new(),
             asked: 0,
             leaderships: 1,
@@ -106,7 +103,6 @@ impl World {
             match action {
                 Action::Propose(token, command) => self.log.push_back((token, command)),
                 Action::Answer(ticket, reply) => self.answered(ticket, reply),
-                Action::CatchUp => self.coordinator.caught_up(view!(self), (!self.is_cut_off).then_some(self.now.mono)),
             }
         }
         if !self.log_is_slow {

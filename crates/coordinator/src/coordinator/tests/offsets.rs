@@ -69,13 +69,13 @@ fn several_commits_are_under_way_at_once() {
 }
 
 #[test]
-fn offsets_name_their_topic_whatever_the_tables_know() {
+fn offsets_of_an_earlier_topic_are_not_told() {
     let mut world = World::new();
     world.commit(&nobody(), "orders", 7).expect("committed");
     world.topics.insert("orders".into(), (topic_id(3), 8));
+    assert_eq!(world.offset("orders"), None);
     let ticket = world.ask(GroupsRequest::Offsets { group: GROUP.into(), topics: None });
-    let GroupsReply::Offsets(offsets) = world.answer(ticket) else { panic!("no offsets") };
-    assert_eq!(offsets["orders"].topic_id, topic_id(1));
+    assert_eq!(world.answer(ticket), GroupsReply::Offsets(BTreeMap::new()));
     world.commit(&nobody(), "orders", 1).expect("committed");
     assert_eq!(world.offset("orders"), Some(1));
 }

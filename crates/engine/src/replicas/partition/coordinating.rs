@@ -172,7 +172,7 @@ impl Replicas {
             groups: partition.groups(),
             share_groups: partition.share_groups(),
             transactions: partition.coordinated_transactions(),
-            topics: KnownTopics(&self.metadata),
+            topics: KnownTopics::new(&self.metadata),
             now,
         })
     }

@@ -8,7 +8,7 @@ use base::limits::REQUEST_DEADLINE_DEFAULT;
 use base::{ErrorCode, Millis};
 use coordinator::{CommittedOffset, GroupsReply, GroupsRequest, TopicOffsets};
 use engine::{Request, Target};
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use itertools::Itertools;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
@@ -27,7 +27,8 @@ use crate::topics::View;
 const OWN_ERROR_SINCE: i16 = 2;
 /// Since when one request may ask for several groups (KIP-709).
 const SEVERAL_SINCE: i16 = 8;
-const CATCH_UP_WITHIN: Millis = Millis(2_000);
+/// While `__meta` has no majority, each answer is late by this time.
+const CATCH_UP_WITHIN: Millis = Millis(500);
 
 pub(crate) async fn answer(call: Arc<Call>, request: OffsetFetchRequest) -> OffsetFetchResponse {
     let stable = request.require_stable;
@@ -59,14 +60,18 @@ async fn look_up(call: &Call, stable: bool, group: OffsetFetchRequestGroup) -> O
     };
     let answer = ask(call, &group_id, REQUEST_DEADLINE_DEFAULT, request);
     let response = OffsetFetchResponseGroup::default().with_group_id(group_id);
-    let mut answer = answer.await;
-    if let Ok(GroupsReply::Offsets(found) | GroupsReply::StableOffsets { offsets: found, .. }) = &answer
-        && let Err(failure) = catch_up_with(call, found).await
-        && wanted.is_some()
-    {
-        answer = Err(failure);
-    }
+    // The topic may have just been created anew, and old tables would tell the offsets of its predecessor.
+    let barrier = call.request(Target::Here, CATCH_UP_WITHIN, Request::Barrier);
+    let (mut answer, barrier) = join(answer, barrier).await;
     let view = call.view(false);
+    if let Ok(GroupsReply::Offsets(found) | GroupsReply::StableOffsets { offsets: found, .. }) = &answer
+        && barrier.is_err()
+        && (stable || wanted.is_some())
+        && found.iter().any(|(name, offsets)| !view.metadata.has_topic(name, offsets.topic_id))
+    {
+        // These offsets would be left out, and their consumer would skip to the end.
+        answer = Err(Failure::Failed(ErrorCode::NotLeader));
+    }
     let error = match answer {
         Ok(GroupsReply::Offsets(found)) => return response.with_topics(describe(&view, wanted, found)),
         Ok(GroupsReply::StableOffsets { offsets, undecided }) => {
@@ -96,16 +101,6 @@ async fn look_up(call: &Call, stable: bool, group: OffsetFetchRequestGroup) -> O
     let mut topics = describe(&view, wanted, BTreeMap::new());
     topics.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(|it| it.error_code = error.code());
     response.with_topics(topics)
-}
-
-/// Offsets of an unknown topic are left out, and their consumer then skips to the end. So the tables must be current first.
-async fn catch_up_with(call: &Call, found: &BTreeMap<String, TopicOffsets>) -> Result<(), Failure> {
-    let metadata = call.broker.metadata();
-    if found.iter().all(|(name, offsets)| metadata.has_topic(name, offsets.topic_id)) {
-        return Ok(());
-    }
-    let barrier = call.request(Target::Here, CATCH_UP_WITHIN, Request::Barrier).await;
-    barrier.map(drop).map_err(|_| Failure::Failed(ErrorCode::NotLeader))
 }
 
 /// What is committed of what was asked for; of everything if `wanted` is `None`.
