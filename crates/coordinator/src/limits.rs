@@ -62,6 +62,8 @@ pub const SHARE_TOPICS_MAX: usize = 100;
 pub const SHARE_PARTITIONS_MAX: usize = 10_000;
 /// Requests that wait for current tables. Further ones are told to try again.
 pub const GATE_HELD_MAX: usize = 1_000;
+/// They are told so too after this time.
+pub const GATE_WAIT_MAX: Millis = Millis(2_000);
 /// A new leader brings its tables up to date after this time, unless a request has needed that earlier.
 pub const TABLES_CHECK: Millis = Millis(OFFSETS_CHECK.0 / 2);
 /// Dead records of one partition that wait for current tables before they are dropped. With more, it delivers no new ones.

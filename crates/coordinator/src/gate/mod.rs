@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use base::{Mono, TopicId};
 
-use crate::limits::{GATE_HELD_MAX, TABLES_CHECK};
+use crate::limits::{GATE_HELD_MAX, GATE_WAIT_MAX, TABLES_CHECK};
 use crate::share::{ShareCall, ShareGroups};
 use crate::{Commit, GroupsRequest, Member, Ticket, TopicPartitions, View};
 
@@ -20,7 +20,6 @@ pub struct Gate {
     next_check: Mono,
     /// Each request has the time of its arrival.
     held: VecDeque<(Mono, Ticket, GroupsRequest)>,
-    is_catching_up: bool,
 }
 
 #[derive(PartialEq, Eq, Debug)]
@@ -29,7 +28,7 @@ pub enum GateAction {
     Pass(Ticket, GroupsRequest),
     /// The client is told to try again.
     Refuse(Ticket),
-    /// The node brings its tables up to date, and then calls [`Gate::caught_up`].
+    /// The node brings its tables up to date, unless it is doing so, and then calls [`Gate::caught_up`].
     CatchUp,
 }
 
@@ -37,7 +36,7 @@ impl Gate {
     #[must_use]
     pub fn begin(now: Mono) -> Gate {
         let next_check = now.plus(TABLES_CHECK);
-        Gate { began: now, is_informed: false, next_check, held: VecDeque::new(), is_catching_up: false }
+        Gate { began: now, is_informed: false, next_check, held: VecDeque::new() }
     }
 
     /// Whether the tables have been brought up to date in this leadership.
@@ -48,16 +47,19 @@ impl Gate {
 
     #[must_use]
     pub fn wake_at(&self) -> Option<Mono> {
-        (!self.is_informed).then_some(self.next_check)
+        let overdue = self.held.front().map(|(arrived, ..)| arrived.plus(GATE_WAIT_MAX));
+        overdue.into_iter().chain((!self.is_informed).then_some(self.next_check)).min()
     }
 
-    /// Informs a coordinator that gets no doubtful request, so that the offsets of deleted topics expire.
     pub fn tick(&mut self, now: Mono) -> Vec<GateAction> {
-        if self.is_informed || now < self.next_check {
-            return Vec::new();
+        let overdue = self.held.partition_point(|(arrived, ..)| arrived.plus(GATE_WAIT_MAX) <= now);
+        let mut actions = self.refuse(overdue);
+        // The offsets of deleted topics must also expire on a coordinator that gets no doubtful request.
+        if !self.is_informed && now >= self.next_check {
+            self.next_check = now.plus(TABLES_CHECK);
+            actions.push(GateAction::CatchUp);
         }
-        self.next_check = now.plus(TABLES_CHECK);
-        Vec::from_iter(self.catch_up())
+        actions
     }
 
     pub fn request(
@@ -67,10 +69,10 @@ impl Gate {
         ticket: Ticket,
         request: GroupsRequest,
     ) -> Vec<GateAction> {
-        if !self.is_doubtful(view, shares, &request) && !self.follows_held_commit(&request) {
+        if !self.is_doubtful(view, shares, &request) && !self.follows_held_change(&request) {
             return vec![GateAction::Pass(ticket, request)];
         }
-        let mut actions = Vec::from_iter(self.catch_up());
+        let mut actions = vec![GateAction::CatchUp];
         // The end of a transaction must not overtake its offsets.
         if self.held.len() >= GATE_HELD_MAX || matches!(request, GroupsRequest::CommitInTransaction(..)) {
             actions.push(GateAction::Refuse(ticket));
@@ -82,10 +84,7 @@ impl Gate {
 
     /// The tables have all that was confirmed before `time`. Without a time, the attempt has failed.
     pub fn caught_up(&mut self, view: &View<'_>, time: Option<Mono>) -> Vec<GateAction> {
-        self.is_catching_up = false;
-        let Some(time) = time else {
-            return self.held.drain(..).map(|(_, ticket, _)| GateAction::Refuse(ticket)).collect();
-        };
+        let Some(time) = time else { return self.refuse(self.held.len()) };
         self.is_informed |= time >= self.began;
         let covered = self.held.partition_point(|(arrived, ..)| *arrived <= time);
         let release = |(_, ticket, request)| match &request {
@@ -94,7 +93,7 @@ impl Gate {
         };
         let mut actions = Vec::from_iter(self.held.drain(..covered).map(release));
         if !self.held.is_empty() {
-            actions.extend(self.catch_up());
+            actions.push(GateAction::CatchUp);
         }
         actions
     }
@@ -105,8 +104,8 @@ impl Gate {
         self.held.into_iter().map(|(_, ticket, _)| ticket).collect()
     }
 
-    fn catch_up(&mut self) -> Option<GateAction> {
-        (!std::mem::replace(&mut self.is_catching_up, true)).then_some(GateAction::CatchUp)
+    fn refuse(&mut self, count: usize) -> Vec<GateAction> {
+        self.held.drain(..count).map(|(_, ticket, _)| GateAction::Refuse(ticket)).collect()
     }
 
     /// Whether the outcome depends on a topic id that the tables lack.
@@ -140,11 +139,25 @@ impl Gate {
         }
     }
 
-    /// The commits of a group keep their order.
-    fn follows_held_commit(&self, request: &GroupsRequest) -> bool {
-        let GroupsRequest::Commit(commit) = request else { return false };
-        let is_of_group = |it: &Commit| it.member.group == commit.member.group;
-        self.held.iter().any(|(.., held)| matches!(held, GroupsRequest::Commit(it) if is_of_group(it)))
+    /// The changes of a group's positions keep their order.
+    fn follows_held_change(&self, request: &GroupsRequest) -> bool {
+        changer(request).is_some_and(|it| self.held.iter().any(|(.., held)| changer(held) == Some(it)))
+    }
+}
+
+/// The group whose positions the request changes. The members of a share group do so independently, so the member is named too.
+fn changer(request: &GroupsRequest) -> Option<(&str, Option<&str>)> {
+    match request {
+        GroupsRequest::Commit(commit) | GroupsRequest::CommitInTransaction(commit, _) => {
+            Some((&commit.member.group, None))
+        }
+        GroupsRequest::Delete { group } | GroupsRequest::DeleteOffsets { group, .. } => Some((group, None)),
+        GroupsRequest::Share(request) => match &request.call {
+            ShareCall::Reset(_) | ShareCall::DeleteOffsets(_) => Some((&request.group, None)),
+            ShareCall::Exchange(exchange) => Some((&request.group, Some(&exchange.member))),
+            _ => None,
+        },
+        _ => None,
     }
 }
 
@@ -159,10 +172,7 @@ fn has_other(view: &View<'_>, group: &str, topic: &str, id: TopicId) -> bool {
 
 /// Whether the commit is for a deleted topic, and would replace the offsets in its successor.
 fn is_outdated(view: &View<'_>, commit: &Commit) -> bool {
-    commit.topics.iter().any(|it| {
-        let stored = view.groups.topic_offsets(&commit.member.group, &it.topic);
-        stored.is_some_and(|stored| stored.topic_id != it.topic_id && !lacks(view, &it.topic, stored.topic_id))
-    })
+    commit.topics.iter().any(|it| view.topics.topic(&it.topic).is_some_and(|(known, _)| known != it.topic_id))
 }
 
 /// Whether the group has a position in a wanted topic that the tables lack.

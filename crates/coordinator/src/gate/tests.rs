@@ -121,16 +121,26 @@ fn a_commit_in_the_new_topic_replaces_the_offsets_in_the_deleted_one() {
 }
 
 #[test]
-fn an_unknown_id_waits_for_tables_that_are_newer_than_its_request_and_commits_keep_their_order() {
+fn an_unknown_id_waits_for_tables_that_are_newer_than_its_request_and_changes_keep_their_order() {
     let mut world = World::new(OLD, OLD);
     assert!(world.caught_up(Some(world.now)).is_empty());
     assert_eq!(world.ask(commit("other", NEW)), ["catch up"]);
     let asked = world.now;
-    assert!(world.ask(commit("other", OLD)).is_empty());
-    assert!(world.ask(ShareCall::Reset(offsets_in(NEW)).to("q")).is_empty());
+    assert_eq!(world.ask(GroupsRequest::Delete { group: "other".into() }), ["catch up"]);
+    assert_eq!(world.ask(ShareCall::Reset(offsets_in(NEW)).to("q")), ["catch up"]);
     assert_eq!(world.ask(commit("g", OLD)), ["pass"]);
+    world.tables = Tables(NEW);
     assert_eq!(world.caught_up(Some(asked)), ["pass", "catch up"]);
     assert_eq!(world.gate.end().len(), 2);
+}
+
+#[test]
+fn a_request_does_not_wait_long_for_tables_that_cannot_be_had() {
+    let mut world = World::new(NEW, OLD);
+    world.ask(read("g"));
+    let due = world.now.plus(GATE_WAIT_MAX);
+    assert_eq!(world.gate.wake_at(), Some(due));
+    assert_eq!(world.gate.tick(due), [GateAction::Refuse(Ticket(1))]);
 }
 
 #[test]

@@ -24,7 +24,7 @@ const FIRST_TOKEN: u64 = 1 << 63;
 pub enum ShareAction {
     Propose(Token, ShareCommand),
     Answer(Ticket, GroupsReply),
-    /// The node brings its tables up to date, and then calls [`ShareCoordinator::caught_up`].
+    /// The node brings its tables up to date, unless it is doing so, and then calls [`ShareCoordinator::caught_up`].
     CatchUp,
 }
 
@@ -36,7 +36,6 @@ pub struct ShareCoordinator {
     next_tick: Mono,
     /// These groups have dead records, and seem to have no topic for them.
     with_dead: BTreeSet<String>,
-    is_catching_up: bool,
 }
 
 fn step<'a>(view: &View<'a>, state: &ShareGroups, name: &str) -> Step<'a> {
@@ -111,8 +110,7 @@ impl ShareCoordinator {
         if step.settings.dead_letter_topic.is_none() && group.has_new_dead() {
             self.with_dead.insert(name.to_owned());
         }
-        if !self.with_dead.is_empty() && !self.is_catching_up {
-            self.is_catching_up = true;
+        if !self.with_dead.is_empty() {
             actions.push(ShareAction::CatchUp);
         }
         if !group.changes.is_empty() {
@@ -128,7 +126,6 @@ impl ShareCoordinator {
 
     /// The tables have all that was confirmed before `time`. Without a time that has failed, and the next tick asks again.
     pub fn caught_up(&mut self, view: &View<'_>, state: &ShareGroups, time: Option<Mono>) -> Vec<ShareAction> {
-        self.is_catching_up = false;
         let waiting = mem::take(&mut self.with_dead);
         let mut actions = Vec::new();
         let Some(time) = time else { return actions };

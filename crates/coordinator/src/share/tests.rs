@@ -280,7 +280,7 @@ fn a_rejected_record_is_dropped_only_by_tables_that_are_as_new_as_its_rejection(
     let mut queue = Queue::new();
     assert!(queue.reject(0));
     let asked = queue.now;
-    assert!(!queue.reject(1), "one question at a time");
+    assert!(queue.reject(1));
     assert!(queue.caught_up(Some(asked)));
     assert_eq!(queue.unfinished, 1);
     assert!(!queue.caught_up(None));

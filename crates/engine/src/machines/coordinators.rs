@@ -43,6 +43,8 @@ pub(crate) struct GroupCoordinators {
     gate: Gate,
     consumers: Coordinator,
     shares: ShareCoordinator,
+    /// They share one attempt at a time to bring the tables up to date.
+    is_catching_up: bool,
 }
 
 /// A client's request to a coordinator.
@@ -167,6 +169,7 @@ impl ActiveCoordinator {
                     gate: Gate::begin(view.now.mono),
                     consumers: view.with_groups(|view| Coordinator::begin(view, seed)),
                     shares: shares.unwrap_or_default(),
+                    is_catching_up: false,
                 }))
             }
             CoordinatorKind::Transactions => {
@@ -213,7 +216,8 @@ impl ActiveCoordinator {
 
 impl GroupCoordinators {
     fn handle(&mut self, state: &ShareGroups, view: &View<'_>, event: CoordinatorEvent) -> Vec<CoordinatorAction> {
-        let GroupCoordinators { gate, consumers, shares } = self;
+        let GroupCoordinators { gate, consumers, shares, is_catching_up } = self;
+        *is_catching_up &= !matches!(event, CoordinatorEvent::CaughtUp(_));
         let mut route = |event| route_to_group(consumers, shares, state, view, event);
         let mut actions = Vec::new();
         let of_gate = match event {
@@ -242,6 +246,7 @@ impl GroupCoordinators {
                 GateAction::CatchUp => actions.push(CoordinatorAction::CatchUp),
             }
         }
+        actions.retain(|it| !matches!(it, CoordinatorAction::CatchUp) || !std::mem::replace(is_catching_up, true));
         actions
     }
 }

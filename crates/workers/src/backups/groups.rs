@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::limits::COORDINATOR_PARTITIONS;
 use base::{ErrorCode, GroupId, Millis, TopicId};
 use coordinator::{
-    Commit, CommittedOffset, GroupState, GroupsReply, GroupsRequest, Listed, Member, TopicCommit, TransactionState,
-    TransactionsReply, TransactionsRequest, share,
+    Commit, CommittedOffset, GroupError, GroupState, GroupsReply, GroupsRequest, Listed, Member, TopicCommit,
+    TransactionState, TransactionsReply, TransactionsRequest, share,
 };
 use engine::{Reply, Request};
 use futures::{FutureExt, StreamExt, TryStreamExt};
@@ -30,10 +30,14 @@ pub(super) struct RestoredTopic<'a> {
 
 impl Backups {
     async fn ask_coordinator(&self, group: GroupId, request: GroupsRequest) -> Result<GroupsReply> {
-        match self.ask(group, Request::Groups { group, request }).await? {
+        let attempt = async || match self.ask_once(group, Request::Groups { group, request: request.clone() }).await? {
+            Reply::Groups(GroupsReply::Refused(error @ GroupError::Busy)) => {
+                Err(Failure::new(ErrorCode::Busy, error.to_string()))
+            }
             Reply::Groups(reply) => Ok(reply),
             _ => Err(Failure::unexpected_reply()),
-        }
+        };
+        self.retry(attempt).await
     }
 
     /// Lists each consumer group with its coordinator.

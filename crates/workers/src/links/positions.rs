@@ -63,8 +63,10 @@ impl Link {
             return self.copy_share_group(state, group, positions).await;
         }
         let request = GroupsRequest::Offsets { group: group.name.clone(), topics: None };
-        let GroupsReply::Offsets(here) = self.ask_coordinator(&group.name, request).await? else {
-            return Err(Failure::unexpected_reply());
+        let here = match self.ask_coordinator(&group.name, request).await? {
+            GroupsReply::Offsets(here) => here,
+            GroupsReply::Refused(error) => return Err(obstacle(error.to_string())),
+            _ => return Err(Failure::unexpected_reply()),
         };
         let mut commits = BTreeMap::new();
         let mut lacks_own = false;

@@ -8,7 +8,7 @@ use base::limits::REQUEST_DEADLINE_DEFAULT;
 use base::{ErrorCode, Millis};
 use coordinator::{CommittedOffset, GroupsReply, GroupsRequest, TopicOffsets};
 use engine::{Request, Target};
-use futures::future::{join, join_all};
+use futures::future::join_all;
 use itertools::Itertools;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
@@ -32,15 +32,22 @@ const CATCH_UP_WITHIN: Millis = Millis(500);
 
 pub(crate) async fn answer(call: Arc<Call>, request: OffsetFetchRequest) -> OffsetFetchResponse {
     let stable = request.require_stable;
+    // A topic may have just been created anew, and old tables would tell the offsets of its predecessor.
+    let is_current = call.request(Target::Here, CATCH_UP_WITHIN, Request::Barrier).await.is_ok();
     if call.version < SEVERAL_SINCE {
-        return of_only_group(look_up(&call, stable, only_group(request)).await);
+        return of_only_group(look_up(&call, stable, is_current, only_group(request)).await);
     }
     let groups = request.groups.into_iter().unique_by(|group| group.group_id.clone());
-    let found = join_all(groups.map(|group| look_up(&call, stable, group)));
+    let found = join_all(groups.map(|group| look_up(&call, stable, is_current, group)));
     OffsetFetchResponse::default().with_groups(found.await)
 }
 
-async fn look_up(call: &Call, stable: bool, group: OffsetFetchRequestGroup) -> OffsetFetchResponseGroup {
+async fn look_up(
+    call: &Call,
+    stable: bool,
+    is_current: bool,
+    group: OffsetFetchRequestGroup,
+) -> OffsetFetchResponseGroup {
     let OffsetFetchRequestGroup { group_id, topics, member_id, member_epoch, .. } = group;
     let wanted = topics.map(|topics| {
         let mut wanted: BTreeMap<String, Vec<i32>> = BTreeMap::new();
@@ -60,12 +67,10 @@ async fn look_up(call: &Call, stable: bool, group: OffsetFetchRequestGroup) -> O
     };
     let answer = ask(call, &group_id, REQUEST_DEADLINE_DEFAULT, request);
     let response = OffsetFetchResponseGroup::default().with_group_id(group_id);
-    // The topic may have just been created anew, and old tables would tell the offsets of its predecessor.
-    let barrier = call.request(Target::Here, CATCH_UP_WITHIN, Request::Barrier);
-    let (mut answer, barrier) = join(answer, barrier).await;
+    let mut answer = answer.await;
     let view = call.view(false);
     if let Ok(GroupsReply::Offsets(found) | GroupsReply::StableOffsets { offsets: found, .. }) = &answer
-        && barrier.is_err()
+        && !is_current
         && (stable || wanted.is_some())
         && found.iter().any(|(name, offsets)| !view.metadata.has_topic(name, offsets.topic_id))
     {
