@@ -30,7 +30,7 @@ impl Coordinator {
 
     pub fn classic_request(&mut self, view: &View<'_>, ticket: Ticket, request: GroupsRequest) {
         if let Err(error) = self.try_classic_request(view, ticket, request) {
-            self.answers.refuse(ticket, error);
+            self.refuse_by_draft(ticket, error);
         }
     }
 

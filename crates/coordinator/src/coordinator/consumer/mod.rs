@@ -63,7 +63,15 @@ impl Coordinator {
             draft.heartbeat(live, view.now, ticket, heartbeat, new_id, is_full)
         });
         if let Err(error) = result {
-            self.answers.refuse(ticket, error);
+            self.refuse_by_draft(ticket, error);
+        }
+    }
+
+    /// A refusal may follow from a change that the log has not taken yet, such as the member's own removal. It waits for that.
+    fn refuse_by_draft(&mut self, ticket: Ticket, error: GroupError) {
+        match self.draft.as_mut().filter(|draft| draft.changed) {
+            Some(draft) => draft.replies.push((ticket, GroupsReply::Refused(error))),
+            None => self.answers.refuse(ticket, error),
         }
     }
 

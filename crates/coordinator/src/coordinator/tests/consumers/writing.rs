@@ -50,6 +50,19 @@ fn heartbeats_that_waited_are_written_together() {
 }
 
 #[test]
+fn a_repeated_leave_is_not_told_of_a_removal_that_the_log_refuses() {
+    let mut world = World::new();
+    let (mut ann, mut ben) = (reader("ann"), reader("ben"));
+    world.settle(&mut [&mut ann, &mut ben]);
+    world.log_is_slow = true;
+    let leaves = [&ann, &ben, &ben].map(|it| ConsumerHeartbeat { member_epoch: -1, ..it.next_heartbeat() });
+    let [_, _, repeated] = leaves.map(|leave| world.ask(GroupsRequest::ConsumerHeartbeat(Box::new(leave))));
+    world.apply_one();
+    world.refuse();
+    assert_eq!(world.error(repeated), GroupError::Busy);
+}
+
+#[test]
 fn what_the_log_refuses_has_not_happened() {
     let mut world = World::new();
     let (mut ann, mut ben) = (reader("ann"), reader("ben"));
