@@ -39,7 +39,9 @@ impl NodeCore {
         if stuck && self.disk_watch.hands_over(now) {
             mark(Mark::DiskStuck);
             // Many nodes may share one slow store. Each handover writes to it, and all nodes have to learn of it.
-            if self.replicas.metadata.is_large() && !planted(Plant::HandedToSlowDisks) {
+            let is_large = self.replicas.metadata.is_large() && !planted(Plant::HandedToSlowDisks);
+            // A full disk is stuck too once its last segment is used up. Among full disks, an election might never end.
+            if is_large || self.replicas.disk_full {
                 self.control(|_, view| handover::to_space(view));
             } else {
                 self.hand_over_leaderships();
