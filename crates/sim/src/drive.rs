@@ -292,6 +292,7 @@ impl World {
         self.count_reassignments(entry.index, before.as_ref());
         self.moves_see_command(entry.index, before.as_ref());
         self.failover_sees_command(entry.index);
+        self.correct_last_clock();
         self.took_note(entry.index, before.as_ref());
         self.background_sees_command(entry.index, before.as_ref());
         if let Some(command) = self.checks.commands.command(entry.index) {

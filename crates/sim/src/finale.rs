@@ -252,7 +252,8 @@ impl World {
     }
 
     /// Some partition gets or loses a replica, and perhaps another leader.
-    fn replicas_move(&self) -> bool {
+    #[must_use]
+    pub fn replicas_move(&self) -> bool {
         self.checks.commands.last().is_some_and(|state| {
             state.partitions.values().any(|partition| {
                 let moves = partition.replicas.iter().any(|replica| replica.retired || !replica.voter);

@@ -220,6 +220,13 @@ impl World {
         is_outvoted
     }
 
+    /// A node that is left alone has to trust its clock, so the operator corrects it first.
+    pub fn correct_last_clock(&mut self) {
+        if self.checks.commands.last().is_some_and(|state| state.staying().count() < 2) {
+            self.nodes.iter_mut().for_each(|node| node.clock.wrong_days = 0);
+        }
+    }
+
     /// A node hands over the coordinators that it leads, if any, and hears nothing for a moment. Elections alone hardly ever leave a
     /// replaced leader unaware for so long that clients meet both.
     fn depose(&mut self, node: NodeIx, to: NodeIx) -> bool {

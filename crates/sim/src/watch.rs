@@ -83,10 +83,9 @@ impl World {
         let is_removed = |node: &base::NodeId| {
             state.nodes.get(node).is_some_and(|it| it.lifecycle == metadata::NodeLifecycle::Removing)
         };
-        state
-            .partitions
-            .get(&group)
-            .is_some_and(|record| record.replicas.iter().any(|it| it.voter && is_removed(&it.node)))
+        let Some(record) = state.partitions.get(&group) else { return false };
+        // The tables hear of a promotion only afterwards.
+        record.replicas.iter().any(|it| (it.voter || record.replicas.len() == 2) && is_removed(&it.node))
     }
 
     /// A replica's role changed.

@@ -48,6 +48,8 @@ const STEP: Nanos = ms(3);
 /// From when everything accepts writes until all clients are done. A backup may wait a minute for a lost node, the leader
 /// another one before it gives that backup up, and a webhook a third one before its next attempt.
 const FINISH: Nanos = ms(240_000);
+/// Workers outlast their clients by this time at most, while replicas move or differ.
+const SETTLE: Nanos = ms(20_000);
 
 /// See the module.
 pub struct Background {
@@ -60,6 +62,7 @@ pub struct Background {
     /// Copies of writes to volumes and tiers, by the time at which they arrive once more.
     echoes: BTreeMap<Nanos, (GroupId, Request)>,
     finish_by: Option<Nanos>,
+    settle_by: Option<Nanos>,
 }
 
 impl Background {
@@ -76,13 +79,14 @@ impl Background {
             tickets: 0,
             echoes: BTreeMap::new(),
             finish_by: None,
+            settle_by: None,
         }
     }
 }
 
 impl World {
     pub fn background_step(&mut self) {
-        if self.background.clients.is_empty() {
+        if self.background.clients.is_empty() && !self.replicas_need_workers() {
             self.background.processes.clear();
             return;
         }
@@ -108,6 +112,14 @@ impl World {
         if let Some((invariant, detail)) = violation {
             self.fail(invariant, detail);
         }
+    }
+
+    /// Workers retire and replace the replicas of volumes, so the nodes cannot converge without them.
+    fn replicas_need_workers(&mut self) -> bool {
+        let now = self.queue.now;
+        !self.background.processes.is_empty()
+            && now < *self.background.settle_by.get_or_insert(now + SETTLE)
+            && (self.replicas_move() || self.misplaced().is_some() || self.unsettled_image().is_some())
     }
 
     /// The faults and operators' actions that the background work has met.
