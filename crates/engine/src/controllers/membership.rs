@@ -153,7 +153,8 @@ fn chosen_voters(status: &GroupStatus, goal: &Goal) -> Option<BTreeSet<ReplicaId
     let voters = &status.membership.voters;
     let by_replica: BTreeMap<ReplicaId, &ReplicaProgress> = status.progress.iter().map(|it| (it.replica, it)).collect();
     let progress = |replica: &ReplicaId| by_replica.get(replica);
-    let active = |replica: &ReplicaId| progress(replica).is_some_and(|p| p.active);
+    // A replica that answers but is far behind may never catch up, as when its image has failed.
+    let follows = |replica: &ReplicaId| progress(replica).is_some_and(|p| caught_up(p, status.commit));
     let ready = |replica: &ReplicaId| {
         progress(replica).is_some_and(|p| caught_up(p, status.commit) && p.matched >= goal.matched_min)
     };
@@ -162,7 +163,7 @@ fn chosen_voters(status: &GroupStatus, goal: &Goal) -> Option<BTreeSet<ReplicaId
     // Who leads, votes already and is heard of is not replaced without need.
     let sorted = |among: &[ReplicaId]| {
         let mut among: Vec<ReplicaId> = among.iter().filter(able).copied().collect();
-        among.sort_by_cached_key(|r| (*r != status.replica, !voters.contains(r), !active(r)));
+        among.sort_by_cached_key(|r| (*r != status.replica, !voters.contains(r), !follows(r)));
         among
     };
     let (electors, tolerated) = (sorted(&goal.electors), sorted(&goal.tolerated));
@@ -172,7 +173,7 @@ fn chosen_voters(status: &GroupStatus, goal: &Goal) -> Option<BTreeSet<ReplicaId
     mark_if(Mark::VotersSpread, || !electors.iter().take(so_many).all(|(replica, _)| spread.contains(replica)));
     let chosen: BTreeSet<_> = spread.into_iter().chain(tolerated).take(goal.voters).collect();
     // Whoever goes is needed as long as too many of those who stay are not there.
-    let well = chosen.iter().filter(|replica| active(replica)).count();
+    let well = chosen.iter().filter(|replica| follows(replica)).count();
     // Fewer vote only because of zones where as many could: not while one of them is silent, whose place is to be taken.
     let needless = chosen.len() < voters.len() && goal.electors.len() >= voters.len();
     let most = if needless { chosen.len().saturating_sub(1) } else { chosen.len() / 2 };
@@ -629,6 +630,17 @@ mod tests {
         let four = lost(&[1, 2, 3, 4], &[1, 2, 4], 3);
         assert_eq!(steps(&led(&[1, 2, 3], &[(4, 1000)]), &four), [(AddVoter, 4), (AddLearner, 3)]);
         assert_eq!(steps(&led(&[1, 2, 4], &[(3, 0)]), &four), []);
+    }
+
+    #[test]
+    fn a_sound_voter_does_not_go_while_one_that_is_far_behind_would_be_needed() {
+        let mut status = led(&[1, 2, 3], &[]);
+        status.progress.iter_mut().filter(|it| it.replica == ReplicaId(2)).for_each(|it| it.matched = 0);
+        let members = ids(&[1, 2, 3]);
+        let stays = Goal { members: members.clone(), electors: ids(&[1, 2]), voters: 2, ..Goal::default() };
+        assert_eq!(steps(&status, &stays), []);
+        let either = Goal { members, electors: ids(&[1]), tolerated: ids(&[2, 3]), voters: 2, ..Goal::default() };
+        assert_eq!(steps(&status, &either), [(AddLearner, 2)]);
     }
 
     /// A node was lost and came back after its replica 3 had been retired, and meanwhile the one that was made instead, 4,
