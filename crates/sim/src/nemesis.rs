@@ -435,7 +435,22 @@ impl World {
     pub fn may_lose(&self, node: NodeIx) -> bool {
         let sound = self.nodes.iter().all(|it| (!it.retired || it.departed) && !it.disk.is_rotten());
         let it = &self.nodes[node];
-        sound && self.formed() && it.recovered && it.runs() && self.nodes.len() >= 3 && self.spares_any()
+        sound
+            && self.formed()
+            && it.recovered
+            && it.runs()
+            && self.nodes.len() >= 3
+            && self.spares_any()
+            && !self.has_stranded_replica()
+    }
+
+    /// Whether a volume's replica has failed while it was behind. It cannot take a snapshot, so it counts as lost.
+    fn has_stranded_replica(&self) -> bool {
+        let cores = self.nodes.iter().filter_map(|it| it.core.as_ref());
+        let views = Vec::from_iter(cores.flat_map(|core| core.status().groups));
+        let has_failed = |status: &volume::Status| matches!(status.trouble, Some(volume::Trouble::Failed(_)));
+        let mut failed = views.iter().filter(|view| view.volume.as_deref().is_some_and(has_failed));
+        failed.any(|view| views.iter().any(|other| other.group == view.group && other.commit > view.last_index))
     }
 
     /// Whether every group goes on without any one of its replicas. One that was given out does not vote until it has

@@ -22,6 +22,8 @@ const DEAF_CANDIDATE: Nanos = ms(2_500);
 const PAUSED: Nanos = ms(1_100);
 /// The least election timeout is 1 s; each pause takes one tick (50 ms) from it.
 const CAMPAIGN: Nanos = ms(700);
+/// A later campaign has waited for its disk, and not for its timeout.
+const CAMPAIGN_MAX: Nanos = ms(2_100);
 /// After an election timeout leadership is handed over; this is enough for a second try.
 const STUCK_LEADER: Nanos = ms(3_500);
 /// Campaigns after which their delays are judged: so many of them do not fall into such a span by chance, out of 1 s.
@@ -228,7 +230,7 @@ impl Contact {
                 let delay = show(delay);
                 return Err(format!("n{node} campaigns in group {group} {delay} s after it heard its leader"));
             }
-            self.delays.push(delay);
+            self.delays.extend((delay <= CAMPAIGN_MAX).then_some(delay));
         }
         let raises = role == Role::Candidate && before.is_none_or(|(_, known)| term > known);
         let deaf = self.nodes.get(&node).and_then(|it| it.deaf_since).filter(|since| ran > since + DEAF_CANDIDATE);
@@ -363,5 +365,6 @@ mod tests {
         };
         assert!(finish(|n| 1_400 + n % 60).is_err());
         assert_eq!(finish(|n| 1_000 + n * 33), Ok(()));
+        assert_eq!(finish(|_| 8_000), Ok(()));
     }
 }

@@ -177,7 +177,9 @@ impl Owner {
             match client.on_some_node(|node| async move { node.port.ask(GroupId::META, request).await }).await {
                 Some(Ok(Reply::Command { result: CommandResult::VolumeTask { task }, .. })) => break task,
                 Some(Ok(_)) => return false,
-                Some(Err(error)) if error.code == ErrorCode::FailedPrecondition => return false,
+                Some(Err(error)) if matches!(error.code, ErrorCode::FailedPrecondition | ErrorCode::NotFound) => {
+                    return false;
+                }
                 _ => client.pause(20, 100).await,
             }
         };
