@@ -125,7 +125,7 @@ impl Controller<'_> {
     async fn follow(&mut self, state: &Metadata) -> Option<LinkStep> {
         let began = self.link.context.now().mono;
         let failures =
-            self.round(state, false).await.map_or_else(|failure| vec![failure.message], |found| found.failures);
+            self.round(state, None).await.map_or_else(|failure| vec![failure.message], |found| found.failures);
         self.failing_since = self.failing_since.or(Some(began)).filter(|_| !failures.is_empty());
         if self.failing_since.is_some_and(|since| self.link.context.elapsed(since) < FAILURES_COUNT_AFTER) {
             return None;
@@ -140,7 +140,7 @@ impl Controller<'_> {
         loop {
             let mut reasons = link.copy_definitions().await;
             let state = link.context.metadata();
-            match self.round(&state, true).await {
+            match self.round(&state, Some(link.context.elapsed(began))).await {
                 Ok(found) => reasons.extend(found.failures.into_iter().chain(found.lag.unfinished)),
                 Err(failure) => reasons.push(failure.message),
             }
@@ -156,15 +156,17 @@ impl Controller<'_> {
         }
     }
 
-    async fn round(&mut self, state: &Metadata, is_final: bool) -> Result<Findings> {
+    /// `draining_for` is the time since the promotion began, if one has.
+    async fn round(&mut self, state: &Metadata, draining_for: Option<Millis>) -> Result<Findings> {
         let link = self.link;
+        let is_final = draining_for.is_some();
         let mut topics = Vec::from_iter(link.current(state).topics.keys().cloned());
         let cluster = link.describe((!is_final).then_some(&topics)).await?;
         let is_missing =
             |name: &&String| link.record.spec.selects(name) && !link.current(state).topics.contains_key(*name);
         topics.extend(cluster.topics.keys().filter(is_missing).cloned());
         let partitions = link.survey(state, &cluster).await;
-        let mut found = self.judge(&partitions).await;
+        let mut found = self.judge(&partitions, draining_for).await;
         for name in topics {
             let counts = cluster.topics.get(&name).zip(state.topics.get(&name));
             if counts.is_none_or(|(there, here)| there.partitions.len() != here.partitions.len()) {
@@ -184,7 +186,7 @@ impl Controller<'_> {
         Ok(found)
     }
 
-    async fn judge(&mut self, partitions: &[Surveyed]) -> Findings {
+    async fn judge(&mut self, partitions: &[Surveyed], draining_for: Option<Millis>) -> Findings {
         let now = self.link.context.now();
         let mut found = Findings::default();
         found.lag.measured = now.wall;
@@ -212,6 +214,9 @@ impl Controller<'_> {
                 ));
             } else if ends.here < ends.there && !planted(Plant::LinkPromotedWithLag) {
                 found.lag.unfinished.push(format!("topic {topic} is not completely copied"));
+            } else if ends.age.zip(draining_for).is_some_and(|(age, limit)| age > limit) {
+                // A source that has just come back from a snapshot may have other records up to the same end.
+                found.lag.unfinished.push(format!("topic {topic} has not been fetched since the promotion began"));
             }
         }
         for (failure, names) in failed {

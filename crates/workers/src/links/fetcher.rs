@@ -73,7 +73,7 @@ pub(super) async fn run(link: &Link, assignments: Vec<Assignment>, bytes_max: &M
         let (answers, _) = join(link.source.fetch(&wanted, bytes_max), written).await;
         let during = now.wall..context.now().wall;
         for (at, answer) in places.into_iter().zip(answers.unwrap_or_else(|error| vec![Err(error); wanted.len()])) {
-            if let Err(failure) = mirrors[at].take(answer, during.clone()).await {
+            if let Err(failure) = mirrors[at].take(answer, now.mono, during.clone()).await {
                 mirrors[at].fail(failure);
             }
         }
@@ -182,7 +182,7 @@ impl Mirror<'_> {
         Ok(Vec::new())
     }
 
-    async fn take(&mut self, answer: SourceResult<Fetched>, during: Range<Wall>) -> Result<()> {
+    async fn take(&mut self, answer: SourceResult<Fetched>, asked: Mono, during: Range<Wall>) -> Result<()> {
         // Without a cursor, the write before this fetch has failed.
         let Some(cursor) = &mut self.cursor else { return Ok(()) };
         let fetched = answer?;
@@ -204,8 +204,13 @@ impl Mirror<'_> {
         let copied = cursor.take(&fetched, during, compaction.map(|rules| rules.delete_retention_ms));
         let is_confirmed = cursor.is_confirmed();
         let is_held = (fetched.stable..fetched.end).contains(&cursor.fetch_offset());
-        let progress =
-            Progress { end: cursor.end(), source_epoch: self.assignment.source.epoch, is_held, ..Progress::default() };
+        let progress = Progress {
+            end: cursor.end(),
+            source_epoch: self.assignment.source.epoch,
+            is_held,
+            asked: Some(asked),
+            ..Progress::default()
+        };
         match self.stop_if_final(copied).await? {
             _ if !is_confirmed => {}
             copied if copied.requests.is_empty() => self.report(progress),

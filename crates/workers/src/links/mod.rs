@@ -89,7 +89,8 @@ impl Links {
     fn led_mirrors(&self) -> BTreeMap<GroupId, Progress> {
         let mut mirrors = self.mirrors.lock();
         mirrors.retain(|group, it| self.services.context.node.leading_term(*group) == Some(it.term));
-        mirrors.clone()
+        let aged = |it: &Progress| Progress { age: it.asked.map(|at| self.services.context.elapsed(at)), ..it.clone() };
+        mirrors.iter().map(|(group, it)| (*group, aged(it))).collect()
     }
 }
 

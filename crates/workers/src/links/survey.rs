@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use base::{GroupId, Millis};
+use base::{GroupId, Millis, Mono};
 use futures::future::join_all;
 use metadata::Metadata;
 use minicbor::{Decode, Encode};
@@ -39,6 +39,12 @@ pub(super) struct Progress {
     /// An open transaction keeps the next records back.
     #[n(4)]
     pub is_held: bool,
+    /// The fetch that has shown all this was sent so long before the report. Release 0.4.0 does not say.
+    #[n(5)]
+    pub age: Option<Millis>,
+    /// The same by the leader's own clock.
+    #[cbor(skip)]
+    pub asked: Option<Mono>,
 }
 
 pub(super) struct Surveyed {
@@ -52,6 +58,7 @@ pub(super) struct Ends {
     pub here: i64,
     pub there: i64,
     pub is_held: bool,
+    pub age: Option<Millis>,
 }
 
 impl Link {
@@ -112,7 +119,7 @@ fn compare(
         Ok(here) if here.source_epoch != source.epoch || here.end > there => {
             Err(obstacle("its leader at the source is changing"))
         }
-        Ok(here) => Ok(Ends { here: here.end, there, is_held: here.is_held }),
+        Ok(here) => Ok(Ends { here: here.end, there, is_held: here.is_held, age: here.age }),
     }
 }
 
@@ -122,7 +129,14 @@ mod tests {
 
     #[test]
     fn progress_is_encoded_as_released_nodes_expect() {
-        let progress = Progress { term: 1, failure: Some("a".into()), end: 2, source_epoch: 3, is_held: true };
+        let progress = Progress {
+            term: 1,
+            failure: Some("a".into()),
+            end: 2,
+            source_epoch: 3,
+            is_held: true,
+            ..Progress::default()
+        };
         assert_eq!(wire::encode(&progress)[..], [1, 0x85, 1, 0x61, b'a', 2, 3, 0xf5]);
     }
 }
