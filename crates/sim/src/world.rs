@@ -297,7 +297,12 @@ impl World {
         let topic = state.and_then(|state| state.topics.get(&state.partitions.get(&group)?.topic));
         let gone = Retention { ms: Some(0), bytes: Some(0), segment_ms: 0, segment_bytes: None };
         let retention = topic.map_or(gone, |topic| Retention::of(&topic.config));
-        let wall = self.nodes.iter().map(|node| node.now(self.queue.now).wall).max().unwrap_or_default();
+        let walls = || self.nodes.iter().map(|node| node.now(self.queue.now).wall);
+        let wall = walls().max().unwrap_or_default();
+        let is_corrected = walls().any(|it| it.0.abs_diff(wall.0) > base::limits::CLOCK_TOLERANCE.0)
+            || self.nodes.iter().any(|node| node.clock.wrong_days != 0);
+        // A node that follows the clocks of others extrapolates them for seconds, with its own drift.
+        let wall = wall.plus(base::Millis(if is_corrected { 250 } else { 0 }));
         Rules { retention, wall, elapsed: self.queue.now }
     }
 

@@ -36,7 +36,11 @@ pub(crate) fn conflict(one: &DiskOpKind, other: &DiskOpKind) -> bool {
     // Links and holes change nothing that anybody reads. If they do, the reader finds damage.
     let spares_readers =
         |kind: &DiskOpKind| kind.only_reads() || matches!(kind, DiskOpKind::Link { .. } | DiskOpKind::Punch { .. });
-    let is_harmless = one.only_reads() && spares_readers(other) || other.only_reads() && spares_readers(one);
+    // Only a missing archive file is created under its final name. Its readers find damage before and afterwards.
+    let may_be_read = |kind: &DiskOpKind| {
+        spares_readers(kind) || matches!(kind, DiskOpKind::Create { file: FileId::Archive { .. }, .. })
+    };
+    let is_harmless = one.only_reads() && may_be_read(other) || other.only_reads() && may_be_read(one);
     // A patch only puts back what was there, so it merely needs its file.
     let keeps_file =
         |kind: &DiskOpKind| spares_readers(kind) || matches!(kind, DiskOpKind::Patch { .. } | DiskOpKind::Write { .. });

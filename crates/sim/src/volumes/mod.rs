@@ -127,7 +127,8 @@ impl World {
         // Checkpoints from before cluster version 6 do not tell an old image.
         let version = self.nodes[node].core.as_ref().map(|core| core.metadata().cluster_version);
         let may_go_back = may_rot && version >= Some(ClusterVersion::V6);
-        let may_stop = self.nemesis.has(crate::Fault::Kill) || self.nemesis.has(crate::Fault::Crash);
+        let may_stop = self.forming.formed_at.is_some()
+            && (self.nemesis.has(crate::Fault::Kill) || self.nemesis.has(crate::Fault::Crash));
         let images = &mut self.nodes[node].images;
         let until = self.queue.now + ms(self.random.between(500, 5_000));
         let fault = match self.random.below(4_000) {

@@ -147,7 +147,8 @@ pub fn marker(producer_id: i64, commit: bool) -> coordinator::Marker {
 
 impl Kafka {
     fn log(&self, partition: &SourcePartition) -> SourceResult<&Log> {
-        Some(&self.logs[partition.number as usize])
+        self.logs
+            .get(partition.number as usize)
             .filter(|log| log.epoch() == partition.epoch)
             .ok_or_else(|| SourceError("fenced".into()))
     }
