@@ -214,9 +214,9 @@ impl Members {
         if it.learners.iter().any(|replica| it.voters.contains(replica) || it.outgoing.contains(replica)) {
             return Err(format!("a learner votes: {it:?}"));
         }
-        let rests = it.outgoing.is_empty();
-        let even = it.voters.len().is_multiple_of(2) && !hand_over;
-        if group == GroupId::META && rests && (even || it.voters.len() > META_VOTERS_MAX) {
+        // A leader that goes votes beside all its successors until one of them has taken over.
+        let rests = it.outgoing.is_empty() && !hand_over;
+        if group == GroupId::META && rests && (it.voters.len().is_multiple_of(2) || it.voters.len() > META_VOTERS_MAX) {
             return Err(format!("__meta rests with {} voters: {it:?}", it.voters.len()));
         }
         Ok(())
