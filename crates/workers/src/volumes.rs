@@ -31,6 +31,8 @@ use crate::{Context, Failure, Result};
 const COPIES_MAX: usize = 4;
 const REQUEST_WITHIN: Millis = Millis(5_000);
 const RETRY: Retry = Retry::every(Millis(250));
+/// No user waits for the removal of leftover files, so none would repeat it.
+const RETRY_LEFTOVER: Retry = RETRY.doubling_to(Millis(5_000)).for_at_most(Millis(60_000));
 
 struct VolumeWorker {
     context: Context,
@@ -64,7 +66,7 @@ impl VolumeWorker {
         }
         // A VM may have got the volume while this waited.
         let work = pending_work(&self.context.metadata(), &name, task).unwrap_or(work);
-        let failure = self.volumes.change(work).await.err();
+        let failure = self.change(work).await.err();
         drop(permit);
         if let Some(failure) = &failure {
             tracing::warn!(volume = name, reason = failure.message, "cannot change this volume");
@@ -78,6 +80,22 @@ impl VolumeWorker {
         };
         RETRY.run(&self.context, is_still_pending, || self.context.commit(REQUEST_WITHIN, report.clone())).await?;
         Ok(())
+    }
+
+    async fn change(&self, mut work: VolumeWork) -> Result<()> {
+        let name = work.volume.name.clone();
+        let task = work.task.id;
+        let is_leftover = work.volume.is_leftover();
+        let mut backoff = RETRY_LEFTOVER.begin(self.context.now().mono);
+        loop {
+            let failure = match self.volumes.change(work).await {
+                Err(failure) if is_leftover => failure,
+                outcome => return outcome,
+            };
+            let Some(pause) = backoff.next_pause(self.context.now().mono) else { return Err(failure) };
+            self.context.sleep(pause).await;
+            work = pending_work(&self.context.metadata(), &name, task).ok_or(failure)?;
+        }
     }
 
     /// After a recovery, or with files put back by hand, there may be volumes that the cluster does not know.
