@@ -48,7 +48,7 @@ const STEP: Nanos = ms(3);
 /// From when everything accepts writes until all clients are done. A backup may wait a minute for a lost node, the leader
 /// another one before it gives that backup up, and a webhook a third one before its next attempt.
 const FINISH: Nanos = ms(240_000);
-/// Workers outlast their clients by this time at most, while replicas move or differ.
+/// Workers outlast their clients and the faults by this time at most, while guests or replicas move, or replicas differ.
 const SETTLE: Nanos = ms(20_000);
 
 /// See the module.
@@ -86,7 +86,7 @@ impl Background {
 
 impl World {
     pub fn background_step(&mut self) {
-        if self.background.clients.is_empty() && !self.replicas_need_workers() {
+        if self.background.clients.is_empty() && !self.needs_workers() {
             self.background.processes.clear();
             return;
         }
@@ -114,12 +114,18 @@ impl World {
         }
     }
 
-    /// Workers retire and replace the replicas of volumes, so the nodes cannot converge without them.
-    fn replicas_need_workers(&mut self) -> bool {
+    /// Workers replace the replicas of volumes and remove what moves leave, so the nodes cannot converge without them.
+    fn needs_workers(&mut self) -> bool {
+        if self.background.processes.is_empty() {
+            return false;
+        }
+        if !self.finale.quiet {
+            return true;
+        }
         let now = self.queue.now;
-        !self.background.processes.is_empty()
-            && now < *self.background.settle_by.get_or_insert(now + SETTLE)
-            && (self.replicas_move() || self.misplaced().is_some() || self.unsettled_image().is_some())
+        let is_moving = self.checks.commands.last().is_some_and(|state| self.unsettled_move(state).is_some());
+        now < *self.background.settle_by.get_or_insert(now + SETTLE)
+            && (is_moving || self.replicas_move() || self.misplaced().is_some() || self.unsettled_image().is_some())
     }
 
     /// The faults and operators' actions that the background work has met.

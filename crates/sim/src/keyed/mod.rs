@@ -23,7 +23,8 @@ const PATIENCE: Nanos = ms(1_000);
 /// From the last write until all replicas are compacted. After a full disk, archiver and compaction pause for a while.
 const FINISH: Nanos = ms(40_000);
 /// A replica that is made at the end of a long run compacts the whole log, with as few as 16 keys in a round.
-const FINISH_PER_RECORD: Nanos = ms(10);
+/// A round that rewrites 5,000 records takes half a second.
+const FINISH_PER_RECORD: Nanos = ms(40);
 
 /// One of the clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
