@@ -1,18 +1,20 @@
 //! Compiles mimalloc with smaller pages. The linker sees this copy before that of `libmimalloc-sys`, and so takes it.
 //!
-//! That crate takes constants only from `CFLAGS`, which a project cannot set for `cargo install --git`.
+//! That crate takes constants only from the environment, which a project cannot set for `cargo install --git`.
 
 use std::path::PathBuf;
 
 /// docs/contribute/design/memory.md explains each.
-const SMALL_PAGES: [(&str, &str); 4] = [
-    ("MI_ENABLE_LARGE_PAGES", "0"),
+const SMALL_PAGES: [(&str, &str); 6] = [
     ("MI_ARENA_SLICE_SHIFT", "14"),
     ("MI_BCHUNK_BITS_SHIFT", "9"),
     ("MI_PAGE_META_IS_SEPARATED", "0"),
+    ("MI_FREE_USE_PAGEMAP", "1"),
+    ("MI_NO_THP", "1"),
+    ("MI_DEFAULT_ALLOW_THP", "1"),
 ];
-/// What `libmimalloc-sys` defines for an optimized build with the feature `no_thp`.
-const DEFAULTS: [(&str, &str); 4] = [("MI_NO_THP", "1"), ("MI_DEBUG", "0"), ("MI_BUILD_RELEASE", "1"), ("NDEBUG", "1")];
+/// What `libmimalloc-sys` defines for an optimized build.
+const DEFAULTS: [(&str, &str); 3] = [("MI_DEBUG", "0"), ("NDEBUG", "1"), ("MI_NO_CXX_NEW_HANDLER", "1")];
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");

@@ -294,8 +294,12 @@ pub(crate) fn parse_index(seed: u32, bytes: &[u8]) -> Option<Index> {
         Slot::read(slot, Extent { segment, offset, bytes, continues: rest.get_u8() == 1 })
     };
     match head[24] {
-        INDEX_KIND if sound => Some(Index::Places(payload.chunks_exact(SLOT_SIZES.0).map(place).collect())),
-        EXTENTS_KIND if sound => Some(Index::Extents(payload.chunks_exact(SLOT_SIZES.1).map(extent).collect())),
+        INDEX_KIND if sound => {
+            Some(Index::Places(payload.as_chunks::<{ SLOT_SIZES.0 }>().0.iter().map(|slot| place(slot)).collect()))
+        }
+        EXTENTS_KIND if sound => {
+            Some(Index::Extents(payload.as_chunks::<{ SLOT_SIZES.1 }>().0.iter().map(|slot| extent(slot)).collect()))
+        }
         _ => None,
     }
 }

@@ -12,8 +12,6 @@ const LANES: u32 = 4;
 /// What an altered store can make a node spend.
 const MEMORY_KIB_MAX: u32 = 512 << 10;
 const PASSES_MAX: u32 = 16;
-/// LZ4 cannot compress by more.
-const EXPANSION_MAX: usize = 256;
 
 /// The name of a chunk. In an encrypted store the hash is keyed, so that it says nothing about the content.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
@@ -77,7 +75,7 @@ impl Codec {
     }
 
     pub fn pack(&self, plain: &[u8]) -> Vec<u8> {
-        let packed = lz4_flex::compress_prepend_size(plain);
+        let packed = lz4_flex::block::compress_prepend_size(plain);
         match &self.0 {
             Some((key, _)) => encrypt(key, packed),
             None => packed,
@@ -88,8 +86,7 @@ impl Codec {
         let decrypted = self.0.as_ref().map(|(key, _)| decrypt(key, stored).ok_or(())).transpose().ok()?;
         let packed = decrypted.as_deref().unwrap_or(stored);
         let claimed = u32::from_le_bytes(*packed.first_chunk()?) as usize;
-        let plain = (claimed <= packed.len() * EXPANSION_MAX).then(|| lz4_flex::decompress_size_prepended(packed))?;
-        plain.ok().filter(|plain| plain.len() == claimed)
+        lz4_flex::block::decompress_size_prepended(packed).ok().filter(|plain| plain.len() == claimed)
     }
 }
 

@@ -171,7 +171,7 @@ fn parse_hex<const N: usize>(text: &str) -> Result<[u8; N], ParseHexError> {
         return Err(error);
     }
     let mut out = [0; N];
-    for (byte, pair) in out.iter_mut().zip(digits.chunks_exact(2)) {
+    for (byte, pair) in out.iter_mut().zip(digits.as_chunks::<2>().0) {
         let digit = |c: u8| char::from(c).to_digit(16).map(|d| d as u8);
         match (digit(pair[0]), digit(pair[1])) {
             (Some(high), Some(low)) => *byte = high << 4 | low,

@@ -47,8 +47,11 @@ impl ResolvesServerCert for Certificates {
 }
 
 fn acceptor(entrance: Arc<Entrance>) -> TlsAcceptor {
-    tls::http::install_crypto_provider();
-    let mut config = ServerConfig::builder().with_no_client_auth().with_cert_resolver(Arc::new(Certificates(entrance)));
+    let mut config = ServerConfig::builder_with_provider(tls::provider())
+        .with_safe_default_protocol_versions()
+        .expect("ring has the default versions")
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::new(Certificates(entrance)));
     config.alpn_protocols = vec![H2.to_vec(), b"http/1.1".to_vec(), b"http/1.0".to_vec()];
     Arc::new(config).into()
 }
@@ -70,7 +73,7 @@ pub(crate) async fn serve_at_most(
     let tls = is_encrypted.then(|| acceptor(entrance.clone()));
     let places = Arc::new(Semaphore::new(connections_max));
     let idle = IdleConnections::default();
-    for number in 0.. {
+    for number in 0..=u64::MAX {
         let Ok((stream, peer)) = listener.accept().await else {
             sleep(RETRY_AFTER).await;
             continue;

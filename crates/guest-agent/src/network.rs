@@ -30,7 +30,7 @@ pub fn set_names(setup: &Setup) -> Result<(), Error> {
     let others: String =
         setup.extra_hosts.iter().flatten().map(|(name, address)| format!("{address}\t{name}\n")).collect();
     rustix::system::sethostname(hostname.as_bytes()).cannot("set the host name")?;
-    let names = [&[hostname.to_owned()], aliases].concat().join(" ");
+    let names = [std::slice::from_ref(hostname), aliases].concat().join(" ");
     write("/etc/hostname", &format!("{hostname}\n"));
     write("/etc/hosts", &format!("127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost\n{ADDRESS}\t{names}\n{others}"));
     Ok(())

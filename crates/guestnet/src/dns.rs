@@ -86,8 +86,12 @@ impl Query {
     fn with<'a>(&self, mut packet: Packet<'a>, question: Question<'a>) -> Packet<'a> {
         packet.set_flags(PacketFlag::RECURSION_DESIRED);
         packet.questions.push(question);
-        *packet.opt_mut() =
-            self.edns.then(|| OPT { opt_codes: Vec::new(), udp_packet_size: DNS_MESSAGE_BYTES_MAX, version: 0 });
+        *packet.opt_mut() = self.edns.then(|| OPT {
+            opt_codes: Vec::new(),
+            udp_packet_size: DNS_MESSAGE_BYTES_MAX,
+            version: 0,
+            flags: 0,
+        });
         packet
     }
 }

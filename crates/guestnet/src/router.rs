@@ -90,7 +90,7 @@ impl Router {
     ) -> io::Result<Departure> {
         let (mut ethernet, mut buffer, mut panics) = (Ethernet::new(), Vec::with_capacity(BATCH_BYTES), 0);
         while panics < PANICS_MAX {
-            let arrivals = Some(&mut arrivals).filter(|_| !self.shared.is_guest_away());
+            let arrivals = (!self.shared.is_guest_away()).then_some(&mut arrivals);
             tokio::select! {
                 // What has ended is cleared away before more can begin.
                 biased;

@@ -292,10 +292,7 @@ async fn route(request: Admitted<'_>, client: Client) -> Result<PendingOutcome, 
             let body = api::share::decode(api, context.version, request.body).ok_or(DecodeError::ShareRequest)?;
             Ok(api::share::fetch::answer(request.call, context, client, body).boxed())
         }
-        // Version 1 differs only in its response.
-        ApiKey::DescribeShareGroupOffsets => {
-            Ok(api::share::offsets::describe(request.call, context, decode(request.body, 0)?).boxed())
-        }
+        ApiKey::DescribeShareGroupOffsets => request.start(api::share::offsets::describe),
         ApiKey::ShareGroupHeartbeat => request.start(|call, body| api::share::members::heartbeat(call, client, body)),
         ApiKey::ShareGroupDescribe => request.start(api::share::members::describe),
         ApiKey::AlterShareGroupOffsets => request.start(api::share::offsets::alter),

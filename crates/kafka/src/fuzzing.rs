@@ -54,12 +54,11 @@ fn decode_body(api: ApiKey, version: i16, body: &mut Bytes) -> bool {
         DescribeUserScramCredentialsRequest DescribeQuorumRequest UpdateFeaturesRequest DescribeClusterRequest
         DescribeProducersRequest DescribeTransactionsRequest ListTransactionsRequest ConsumerGroupHeartbeatRequest
         ConsumerGroupDescribeRequest ListConfigResourcesRequest DescribeTopicPartitionsRequest
-        ShareGroupHeartbeatRequest ShareGroupDescribeRequest AlterShareGroupOffsetsRequest
+        ShareGroupHeartbeatRequest ShareGroupDescribeRequest AlterShareGroupOffsetsRequest DescribeShareGroupOffsetsRequest
         DeleteShareGroupOffsetsRequest SaslHandshakeRequest SaslAuthenticateRequest AlterUserScramCredentialsRequest
     }
     match api {
         ApiKey::ShareFetch | ApiKey::ShareAcknowledge => crate::api::share::decode(api, version, body).is_some(),
-        ApiKey::DescribeShareGroupOffsets => messages::DescribeShareGroupOffsetsRequest::decode(body, 0).is_ok(),
         _ => panic!("{api:?} is served, and missing in this list"),
     }
 }

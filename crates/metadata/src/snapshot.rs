@@ -250,7 +250,7 @@ impl Metadata {
             secrets: optional_table(secrets),
             webhooks: optional_table(webhooks),
             links: optional_table(links),
-            conditions: Some(conditions.clone().into_iter().collect()).filter(|_| !conditions.is_empty()),
+            conditions: (!conditions.is_empty()).then(|| conditions.clone().into_iter().collect()),
             tiers: Some(crate::tiers::Tiers::clone(tiers)).filter(|it| *it != Default::default()),
             predates_balancing: predates_balancing.then_some(true),
             vms: table(vms),

@@ -28,7 +28,7 @@ impl Group {
     pub(crate) fn limit_learners(&mut self) {
         let learners: BTreeSet<u64> = self.membership.learners.iter().map(|id| id.0).collect();
         self.unacknowledged.retain(|id, _| learners.contains(id));
-        let receivers = Some(learners.len() as u64).filter(|_| self.has_many_learners());
+        let receivers = self.has_many_learners().then_some(learners.len() as u64);
         let share = receivers.and_then(|count| RAFT_FAN_OUT_ENTRIES_MAX.checked_div(count));
         self.raw.raft.mut_store().message_entries_max = share.unwrap_or(u64::MAX).max(1);
         let learners_max = match self.id {

@@ -115,7 +115,7 @@ impl Histogram {
 fn add_f64(cell: &AtomicU64, delta: f64) {
     let add = |bits| Some((f64::from_bits(bits) + delta).to_bits());
     // The closure always returns Some, so this cannot fail; the result is the old value, of no use here.
-    let _ = cell.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+    let _ = cell.try_update(Ordering::Relaxed, Ordering::Relaxed, add);
 }
 
 #[derive(Clone, Debug)]

@@ -138,7 +138,7 @@ impl Starvation {
     fn watch(&self) {
         let mut state = State::START;
         let Some(mut total) = waited_for_a_core() else { return };
-        for look in 1.. {
+        for look in 1..=u64::MAX {
             let counts = matches!(state, State::Watching { .. });
             self.shared.looks.store(if counts { look } else { 0 }, Ordering::Relaxed);
             let began = Instant::now();

@@ -31,7 +31,6 @@ pub(crate) const WATCH_INTERVAL: Duration = Duration::from_millis(10);
 type Verdict = Result<Checked, String>;
 
 /// Reads one check from standard input, and writes the verdict to standard output.
-#[must_use]
 pub fn main() -> ExitCode {
     // A stack overflow is bad input, and not worth a core dump.
     let _ = set_dumpable_behavior(DumpableBehavior::NotDumpable);

@@ -33,7 +33,9 @@ enum Form {
 impl Page {
     fn written(&self) -> Cow<'_, [u8]> {
         match self.form {
-            Form::Compressed => lz4_flex::decompress_size_prepended(&self.written).expect("it was packed here").into(),
+            Form::Compressed => {
+                lz4_flex::block::decompress_size_prepended(&self.written).expect("it was packed here").into()
+            }
             _ => Cow::Borrowed(&self.written),
         }
     }
@@ -49,7 +51,7 @@ impl Page {
     fn pack_if_unchanged(&mut self) {
         if self.form == Form::Unchanged {
             // The compressor's buffer is as large as its input.
-            self.written = lz4_flex::compress_prepend_size(&self.written).as_slice().to_vec();
+            self.written = lz4_flex::block::compress_prepend_size(&self.written).as_slice().to_vec();
         }
         self.form = if self.form == Form::Changed { Form::Unchanged } else { Form::Compressed };
     }

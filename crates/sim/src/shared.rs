@@ -102,7 +102,7 @@ impl World {
             _ => {}
         }
         let looked = matches!(outcome, Outcome::Ok(Reply::Done));
-        let state = Some(&self.nodes[node].shown).filter(|_| looked);
+        let state = looked.then_some(&self.nodes[node].shown);
         match (asked, shared) {
             (NameRequest::Topic(id), Shared::Topic { name, what }) => {
                 let told = state.map(|state| Names::topic_in(state, name)).or_else(|| told_topic(*what, outcome));

@@ -20,7 +20,7 @@ pub fn client() -> ClientBuilder {
 /// Makes ring the process's default for TLS. Call this before a library builds a reqwest client of its own.
 pub fn install_crypto_provider() {
     // This fails only if there is a default already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = std::sync::Arc::unwrap_or_clone(crate::provider()).install_default();
 }
 
 /// The text of the innermost error. The errors around it only say that a request failed.

@@ -33,6 +33,8 @@ pub use trust::{ClientStream, ConnectError, Trust, offered_authorities};
 /// one of its own.
 const PINNED_PROTOCOL: &[u8] = b"muster-pinned";
 
-fn provider() -> std::sync::Arc<rustls::crypto::CryptoProvider> {
+/// The cryptography of listeners and clients.
+#[expect(deprecated, reason = "`ring` lacks post-quantum key exchange; see docs/contribute/dependencies.md")]
+pub fn provider() -> std::sync::Arc<rustls::crypto::CryptoProvider> {
     rustls::crypto::ring::default_provider().into()
 }

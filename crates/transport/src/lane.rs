@@ -52,7 +52,7 @@ impl Budget {
 
 fn take(counter: &AtomicUsize, n: usize, max: usize) -> bool {
     let add = |now: usize| now.checked_add(n).filter(|sum| *sum <= max);
-    counter.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
+    counter.try_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
 }
 
 /// The queues of one channel of one peer.

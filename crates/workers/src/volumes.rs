@@ -46,7 +46,7 @@ pub(crate) async fn run(context: Context, volumes: Arc<dyn Volumes>) {
     // A change of files must not be dropped halfway, so an assignment only puts it into a queue.
     let (queue, queued) = mpsc::channel(VOLUMES_MAX);
     let own_task = |volume: &VolumeRecord| {
-        Some(volume.task.as_ref()?.id).filter(|_| volume.local_node() == Some(context.me()) && !volume.is_converting())
+        (volume.local_node() == Some(context.me()) && !volume.is_converting()).then_some(volume.task.as_ref()?.id)
     };
     let enqueue = |name, task, _| {
         let mut queue = queue.clone();

@@ -42,7 +42,7 @@ export class Search extends Store<Progress> {
     const [{ signal }, until] = [this.run, Date.now() + RUN_MS_MAX];
     this.set({ ...progress, running: true, error: undefined });
     try {
-      for (let limit = wanted; this.value.running; ) {
+      for (let limit = wanted; this.value.running;) {
         const { found, loadedAt = Date.now() } = this.value;
         const page = await call("topic.search", { ...this.input, ...PAGE, limit, cursor: found?.next }, { signal });
         if (signal.aborted) return;

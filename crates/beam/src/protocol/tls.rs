@@ -31,6 +31,7 @@ impl Tls {
     /// # Errors
     /// If a certificate, the key or the name cannot be used.
     pub fn new(ca_pem: &str, identity: Option<(&str, &str)>, server_name: Option<&str>) -> Result<Self, Error> {
+        #[expect(deprecated, reason = "`ring` lacks post-quantum key exchange; see docs/contribute/dependencies.md")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let unusable =
             |error: &dyn fmt::Display| Error::Invalid(format!("the certificate authority cannot be used: {error}"));

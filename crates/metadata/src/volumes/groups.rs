@@ -111,7 +111,7 @@ impl Metadata {
             let group = GroupId::of_volume(self.next.group + 1);
             let placed = nodes.clone().unwrap_or_else(|| self.place_partition(replicas, group, context.silent, need));
             // The snapshots that are converted with a volume lie with it too.
-            nodes = Some(placed.clone()).filter(|_| self.cluster_version >= ClusterVersion::V6);
+            nodes = (self.cluster_version >= ClusterVersion::V6).then(|| placed.clone());
             // The number keeps the metrics of a volume's groups apart.
             groups.push(self.create_group((&topic, None), (self.next.group + 1) as u32, placed));
         }

@@ -90,7 +90,8 @@ fn asker(client: Client, spec: &'static Spec) -> (SyncSender<Value>, Receiver<Re
 
 /// Waits a moment. A terminal that is gone counts as `q`.
 fn next_key() -> Option<u8> {
-    let (keyboard, mut key) = (stdin(), [b'q']);
+    let keyboard = stdin();
+    let mut key = *b"q";
     poll(&mut [PollFd::new(&keyboard, PollFlags::IN)], Some(&KEY_WAIT)).ok().filter(|ready| *ready > 0)?;
     let _ = rustix::io::read(&keyboard, &mut key);
     Some(key[0])

@@ -49,7 +49,8 @@ pub(super) fn run(runner: &Runner) -> anyhow::Result<()> {
         if let Err(error) =
             statements(&script).all.iter().try_for_each(|statement| runner.run(statement, &is_cancelled))
         {
-            terminal::fail(&error, runner.format);
+            // The prompt goes on, so the exit code does not matter.
+            let _ = terminal::fail(&error, runner.format);
         }
     }
 }

@@ -54,9 +54,8 @@ impl Planner<'_> {
 
     /// The end of a sentence about what else an entry needs, beside the cause of its `error`.
     fn also_missing(&self, kind: &Kind, entry: &Value, error: &OpError) -> String {
-        let settings = Some(entry)
-            .filter(|_| error.code != ErrorCode::PermissionDenied && ["vm", "app", "job"].contains(&kind.noun));
-        let settings = settings.and_then(|entry| typed::<Settings>(entry).ok());
+        let has_settings = error.code != ErrorCode::PermissionDenied && ["vm", "app", "job"].contains(&kind.noun);
+        let settings = has_settings.then(|| typed::<Settings>(entry).ok()).flatten();
         let mut missing = settings.map(|settings| settings.missing(&self.state)).unwrap_or_default();
         let named: Vec<_> = error.message.split([' ', '"', ';', ':', ',']).collect();
         let is_news = |name: &str| !named.contains(&name) && self.call.principal.sees(name);

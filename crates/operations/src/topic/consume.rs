@@ -236,7 +236,7 @@ impl Reading {
             }
             if let Some(record) = self.ready.pop_front() {
                 let one_less = |left: u64| left.checked_sub(1);
-                if self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less).is_err() {
+                if self.left.try_update(Ordering::Relaxed, Ordering::Relaxed, one_less).is_err() {
                     self.next = record.offset;
                     self.commit().await?;
                     return Ok(None);

@@ -14,18 +14,15 @@ use crate::limits::{DECODE_TIME_MAX, DECODED_TOTAL_BYTES_MAX, SCHEMA_CHECK_MEMOR
 use crate::worker::{STACK_BYTES, WATCH_INTERVAL, resident_bytes};
 
 const READERS_KEPT_MAX: usize = 64;
-/// No record is larger, so a longer string or list is a lie.
-const ALLOCATION_BYTES_MAX: usize = 16 << 20;
 
 /// The processor time at which the current job must have ended; 0 between jobs.
 static DEADLINE_MS: AtomicU64 = AtomicU64::new(0);
 
 /// Answers jobs from standard input, until that ends.
-#[must_use]
 pub fn main() -> ExitCode {
     let _ = set_dumpable_behavior(DumpableBehavior::NotDumpable);
     let _ = rustix::process::nice(10);
-    apache_avro::util::max_allocation_bytes(ALLOCATION_BYTES_MAX);
+    apache_avro::util::max_allocation_bytes(SCHEMA_CHECK_MEMORY_BYTES_MAX as usize);
     let watcher = std::thread::current();
     let work = move || {
         let _ = serve(&watcher);

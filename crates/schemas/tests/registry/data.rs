@@ -35,6 +35,13 @@ fn avro_keeps_order_digits_and_logical_types() {
 }
 
 #[test]
+fn avro_reads_a_linked_list_of_many_nodes() {
+    let node = r#"{"type": "record", "name": "Node", "fields": [{"name": "next", "type": ["null", "Node"]}]}"#;
+    let data = [&[2; 24][..], &[0]].concat();
+    assert_eq!(reader(Format::Avro, node)(&data), format!("{}null{}", r#"{"next":"#.repeat(25), "}".repeat(25)));
+}
+
+#[test]
 fn protobuf_finds_its_message_and_drops_nothing() {
     let read = reader(Format::Protobuf, PROTO);
     assert_eq!(read(b"\x00\x0a\x03tea"), r#"{"item_name":"tea","count":0}"#);

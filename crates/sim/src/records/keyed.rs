@@ -61,7 +61,8 @@ pub fn decode_keyed(data: &[u8]) -> Result<KeyedBatch, String> {
     let attributes = i16::from_be_bytes(at.take("attributes")?);
     let last_offset = base_offset + i64::from(i32::from_be_bytes(at.take("last offset delta")?));
     at.take::<16>("timestamps")?;
-    let transaction_of = Some(i64::from_be_bytes(at.take("producer")?)).filter(|_| attributes & TRANSACTIONAL != 0);
+    let producer = i64::from_be_bytes(at.take("producer")?);
+    let transaction_of = (attributes & TRANSACTIONAL != 0).then_some(producer);
     at.take::<6>("epoch and sequence")?;
     let mut records = Vec::new();
     for _ in 0..i32::from_be_bytes(at.take("count")?) {

@@ -131,7 +131,7 @@ func (a withFranz) memberOptions() []kgo.Opt {
 	options := append(a.options(),
 		kgo.ConsumerGroup(a.group), kgo.ConsumeTopics(a.topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	if a.protocol == "consumer" {
-		options = append(options, consumerProtocol...)
+		options = append(options, kgo.ServerSideBalancer())
 	}
 	return options
 }

@@ -134,7 +134,7 @@ fn the_example_project_runs() -> Result<()> {
         let cluster = Cluster::start(folder, 1)?;
         let (_registry, shell) = builds::prepare(&Shell::new(folder, &cluster.nodes[0]))?;
         shell.run(&format!(
-            "cp -r '{}/../../examples/shop' .; push python:3.11-slim
+            "cp -r '{}/../../examples/shop' .; push python:3.15-slim
              for image in nginx:1.27 postgres:17; do push $image; muster image pull --insecure 192.0.2.1:5000/library/$image --name $image; done",
             env!("CARGO_MANIFEST_DIR")
         ))?;

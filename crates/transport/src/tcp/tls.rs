@@ -32,6 +32,7 @@ pub struct Tls {
 
 impl Tls {
     pub fn new(identity: &Identity) -> Tls {
+        #[expect(deprecated, reason = "`ring` lacks post-quantum key exchange; see docs/contribute/dependencies.md")]
         let mut provider = ring::default_provider();
         // The fastest one first.
         provider.cipher_suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);

@@ -33,7 +33,6 @@ const EXIT_WITHIN: Duration = Duration::from_secs(10);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs a shim in the current directory. Standard input is a connection to the daemon that started it.
-#[must_use]
 pub fn main() -> ExitCode {
     // It would be called `exe`, after the link through which it was started.
     let _ = rustix::thread::set_name(c"muster-shim");

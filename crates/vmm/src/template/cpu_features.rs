@@ -31,7 +31,7 @@ impl CpuFeatures {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        self.0.iter().flat_map(|name| name.bytes().chain([b'\n'])).collect()
+        self.0.iter().flat_map(|name| name.bytes().chain(*b"\n")).collect()
     }
 
     /// The features of `saved` that this processor does not have.

@@ -45,7 +45,7 @@ struct Copier {
 }
 
 fn task_of(volume: &VolumeRecord) -> Option<u64> {
-    Some(volume.task.as_ref()?.id).filter(|_| volume.replication.is_some() || volume.is_converting())
+    (volume.replication.is_some() || volume.is_converting()).then_some(volume.task.as_ref()?.id)
 }
 
 pub(crate) async fn run(services: Services, ports: Ports, condition_interval: Millis) {

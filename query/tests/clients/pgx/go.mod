@@ -1,11 +1,11 @@
 module ask
 
-go 1.25.0
+go 1.27
 
 require github.com/jackc/pgx/v5 v5.14.1
 
 require (
 	github.com/jackc/pgpassfile v1.0.0 // indirect
 	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
-	golang.org/x/text v0.41.0 // indirect
+	golang.org/x/text v0.45.0 // indirect
 )

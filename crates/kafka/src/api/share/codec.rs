@@ -1,5 +1,4 @@
-//! ShareFetch and ShareAcknowledge on the wire, by Kafka's message definitions. `kafka-protocol` 0.18 lacks version 2, and
-//! would copy the records.
+//! ShareFetch and ShareAcknowledge on the wire, by Kafka's message definitions. `kafka-protocol` would copy the records.
 
 use std::collections::BTreeMap;
 
@@ -166,20 +165,20 @@ fn put_length(out: &mut Parts, length: usize) {
     out.own.put_u8(rest as u8);
 }
 
-pub(super) fn put_text(out: &mut Parts, text: Option<&str>) {
+fn put_text(out: &mut Parts, text: Option<&str>) {
     let Some(text) = text else { return out.own.put_u8(0) };
     put_length(out, text.len());
     out.own.put_slice(text.as_bytes());
 }
 
 /// A code, and no message.
-pub(super) fn put_error(out: &mut Parts, error: Option<ResponseError>) {
+fn put_error(out: &mut Parts, error: Option<ResponseError>) {
     out.own.put_i16(error.map_or(0, |error| error.code()));
     put_text(out, None);
 }
 
 /// An array of structures without tagged fields.
-pub(super) fn put_structs<T>(
+fn put_structs<T>(
     out: &mut Parts,
     items: impl IntoIterator<Item = T, IntoIter: ExactSizeIterator>,
     mut each: impl FnMut(&mut Parts, T),

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use auth::acl::ResourceType;
 use base::limits::REQUEST_DEADLINE_DEFAULT;
 use base::{GroupId, TopicId};
-use bytes::BufMut;
 use coordinator::share::{Progress, ShareCall, ShareGroup, SharePartition};
 use coordinator::{CommittedOffset, TopicCommit};
 use engine::{ReadPartition, Reply, Request, Target};
@@ -18,61 +17,33 @@ use kafka_protocol::messages::alter_share_group_offsets_response::{
 };
 use kafka_protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use kafka_protocol::messages::describe_share_group_offsets_response::{
+    DescribeShareGroupOffsetsResponseGroup as DescribedGroup,
+    DescribeShareGroupOffsetsResponsePartition as DescribedPartition,
+    DescribeShareGroupOffsetsResponseTopic as DescribedTopic,
+};
 use kafka_protocol::messages::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest,
-    DeleteShareGroupOffsetsResponse, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
+    DeleteShareGroupOffsetsResponse, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, TopicName,
 };
 
-use super::codec::{put_error, put_structs, put_text};
 use crate::call::Call;
-use crate::dispatch::{Context, Outcome};
 use crate::topics::{TopicRef, Uuid, partition_of};
 
-const LAG_SINCE: i16 = 1;
-
-struct DescribedTopic {
-    name: String,
-    id: TopicId,
-    error: Option<ResponseError>,
-    partitions: Vec<DescribedPartition>,
-}
-
-/// Unknown values are -1.
-struct DescribedPartition {
-    index: i32,
-    start: i64,
-    lag: i64,
-}
-
-pub(crate) async fn describe(call: Arc<Call>, context: Context, request: DescribeShareGroupOffsetsRequest) -> Outcome {
+pub(crate) async fn describe(
+    call: Arc<Call>,
+    request: DescribeShareGroupOffsetsRequest,
+) -> DescribeShareGroupOffsetsResponse {
     let mut groups = Vec::new();
     let distinct: Vec<_> = request.groups.into_iter().unique_by(|asked| asked.group_id.clone()).collect();
     for asked in distinct {
-        groups.push((asked.group_id.clone(), topics_of(&call, asked).await));
-    }
-    Outcome::Answer(context.answer_by::<DescribeShareGroupOffsetsResponse>(move |out| {
-        out.own.put_i32(0);
-        put_structs(out, groups, |out, (name, topics)| {
-            let error = topics.as_ref().err().copied();
-            put_text(out, Some(&name));
-            put_structs(out, topics.unwrap_or_default(), |out, topic| {
-                put_text(out, Some(&topic.name));
-                out.own.put_slice(&topic.id.0);
-                put_structs(out, topic.partitions, |out, partition| {
-                    out.own.put_i32(partition.index);
-                    out.own.put_i64(partition.start);
-                    out.own.put_i32(-1); // The leader epoch.
-                    if context.version >= LAG_SINCE {
-                        out.own.put_i64(partition.lag);
-                    }
-                    put_error(out, topic.error);
-                });
-            });
-            put_error(out, error);
+        let group = DescribedGroup::default().with_group_id(asked.group_id.clone());
+        groups.push(match topics_of(&call, asked).await {
+            Ok(topics) => group.with_topics(topics),
+            Err(error) => group.with_error_code(error.code()),
         });
-        out.own.put_u8(0);
-        Ok(())
-    }))
+    }
+    DescribeShareGroupOffsetsResponse::default().with_groups(groups)
 }
 
 async fn topics_of(
@@ -104,19 +75,23 @@ async fn topics_of(
             describe_partition(call, index, topic.and_then(|topic| partition_of(topic, index)).ok().zip(progress))
         });
         let error = topic.err().filter(|error| *error == ResponseError::TopicAuthorizationFailed);
-        topics.push(DescribedTopic { name, id, error, partitions: join_all(partitions).await });
+        let code = error.map_or(0, |error| error.code());
+        let partitions = join_all(partitions).await.into_iter().map(|partition| partition.with_error_code(code));
+        let described = DescribedTopic::default().with_topic_name(TopicName(name.into()));
+        topics.push(described.with_topic_id(Uuid::from_bytes(id.0)).with_partitions(partitions.collect()));
     }
     Ok(topics)
 }
 
 async fn describe_partition(call: &Call, index: i32, known: Option<(GroupId, &Progress)>) -> DescribedPartition {
-    let Some((group, progress)) = known else { return DescribedPartition { index, start: -1, lag: -1 } };
+    let unknown = DescribedPartition::default().with_partition_index(index).with_start_offset(-1).with_leader_epoch(-1);
+    let Some((group, progress)) = known else { return unknown };
     let read = ReadPartition::at(group, i64::MAX, 1);
     let lag = match call.request(Target::Leader(group), REQUEST_DEADLINE_DEFAULT, Request::ReadPartition(read)).await {
         Ok(Reply::PartitionBatches(read)) => progress.unfinished(read.log_start_offset..read.high_watermark),
         _ => -1,
     };
-    DescribedPartition { index, start: progress.start(), lag }
+    unknown.with_start_offset(progress.start()).with_lag(lag)
 }
 
 pub(crate) async fn alter(call: Arc<Call>, request: AlterShareGroupOffsetsRequest) -> AlterShareGroupOffsetsResponse {

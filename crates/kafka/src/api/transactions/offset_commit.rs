@@ -79,7 +79,7 @@ async fn commit(call: &Call, request: &TxnOffsetCommitRequest, topics: Vec<Topic
         return Err(ResponseError::UnknownServerError);
     };
     let (id, instance) = (&request.member_id, request.group_instance_id.as_ref());
-    let member = member(&request.group_id, request.generation_id, id, instance);
+    let member = member(&request.group_id, request.generation_id_or_member_epoch, id, instance);
     let transaction = InTransaction { producer_id: producer.id, number };
     let commit = GroupsRequest::CommitInTransaction(Commit { member, topics }, transaction);
     let deadline = base::limits::REQUEST_DEADLINE_DEFAULT;

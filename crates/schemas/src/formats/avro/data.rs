@@ -7,7 +7,7 @@ use std::io::{self, Read};
 use apache_avro::reader::datum::GenericDatumReader;
 use apache_avro::schema::{RecordField, RecordSchema, ResolvedSchema, SchemaKind};
 use apache_avro::types::Value;
-use apache_avro::{BigDecimal, Schema};
+use apache_avro::{BigDecimal, Decimal, Schema};
 use data_encoding::BASE64;
 use jiff::SignedDuration;
 use jiff::civil::DateTime;
@@ -31,6 +31,8 @@ const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 impl Avro {
     /// With a `later` schema, records also get its fields, as Avro's readers resolve them.
     pub(in crate::formats) fn json(&self, data: &[u8], later: Option<&Avro>) -> Result<Resolved, DataError> {
+        // The library's default of 32 would refuse a linked list of 16 nodes. The stack of the decoding process is the limit.
+        apache_avro::util::max_decode_recursion_depth(usize::MAX);
         let names = ResolvedSchema::try_from(&self.all)?;
         let mut input = Input { data, is_exhausted: false };
         let value =
@@ -77,7 +79,9 @@ impl Avro {
                 return entries.iter().map(|(key, it)| (key.clone(), self.default_json(&map.types, it))).collect();
             }
             (Schema::Bytes | Schema::Fixed(_), Json::String(text), _) => Value::Bytes(bytes(text)),
-            (Schema::Decimal(_), Json::String(text), _) => Value::Decimal(bytes(text).into()),
+            (Schema::Decimal(_), Json::String(text), _) => {
+                Decimal::new(bytes(text)).map_or(Value::Null, Value::Decimal)
+            }
             (Schema::Date, _, Some(days)) => Value::Date(days as i32),
             (Schema::TimeMillis, _, Some(count)) => Value::TimeMillis(count as i32),
             (Schema::TimeMicros, _, Some(count)) => Value::TimeMicros(count),
@@ -94,7 +98,7 @@ impl Avro {
     }
 }
 
-/// Notices a read beyond the end, which the library can take for a null.
+/// Notices a read beyond the end, for which the library has a dozen errors.
 struct Input<'a> {
     data: &'a [u8],
     is_exhausted: bool,

@@ -15,7 +15,9 @@ impl Avro {
             Schema::Boolean => FieldType::Boolean,
             Schema::Int | Schema::Long => FieldType::Integer,
             Schema::Float | Schema::Double => FieldType::Double,
-            Schema::Decimal(decimal) if decimal.precision <= 38 => FieldType::Decimal { scale: decimal.scale as i8 },
+            Schema::Decimal(decimal) if decimal.precision.get() <= 38 => {
+                FieldType::Decimal { scale: decimal.scale as i8 }
+            }
             Schema::Decimal(_) | Schema::BigDecimal => FieldType::Number,
             Schema::Date => FieldType::Date,
             Schema::TimestampMillis

@@ -56,7 +56,7 @@ impl Avro {
         for text in source.imports.iter().map(|(_, text)| text).chain([&source.text]) {
             fields.push(json!({ "name": format!("f{}", fields.len()), "type": rewritten(parse_json(text)?, form)? }));
         }
-        let all = Schema::parse(&json!({ "type": "record", "name": "__imports", "fields": fields }))?;
+        let all = Schema::parse(json!({ "type": "record", "name": "__imports", "fields": fields }))?;
         let mut named = BTreeMap::new();
         collect(&all, &mut named);
         let Schema::Record(record) = &all else { unreachable!("a record was parsed") };
