@@ -28,6 +28,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const STACK_BYTES: usize = 32 << 20;
 
 fn main() -> ExitCode {
+    // Free pages count against the watchdog's limit, so they are purged every second, and also in ranges below a huge page.
+    mimalloc::option_set(mimalloc::sys::mi_option_arena_purge_mult, 1);
+    mimalloc::option_set(mimalloc::sys::mi_option_allow_thp, 1);
     let mut arguments = std::env::args_os().skip(1);
     let directory = arguments.next().map(PathBuf::from);
     let Some((directory, memory_mib)) =

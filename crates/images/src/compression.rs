@@ -11,8 +11,6 @@ use crate::job::Job;
 use crate::limits::{EXPANSION_FREE_BYTES, EXPANSION_MAX};
 use crate::scratch::{CHUNK_BYTES, Scratch, Section};
 
-const EMPTY_ZSTD_FRAME: &[u8] = b"\x28\xb5\x2f\xfd\x20\x00\x01\x00\x00";
-
 /// How much the input of one import may still grow. Nested compression draws on the same budget.
 pub(crate) struct Budget(pub u64);
 
@@ -58,9 +56,7 @@ pub(crate) fn unpack(packed: &Section, to: &mut Scratch, budget: &mut Budget, jo
 
 /// A layer may have many frames, and skippable ones between them (`zstd:chunked`).
 fn zstd_frames(mut source: impl BufRead, mut drain: impl FnMut(&mut dyn Read) -> Result<()>) -> Result<()> {
-    // The decoder limits the window, and so its memory, only from its second frame on.
     let mut decoder = FrameDecoder::new();
-    decoder.reset(EMPTY_ZSTD_FRAME).map_err(damaged)?;
     while !source.fill_buf()?.is_empty() {
         match StreamingDecoder::new_with_decoder(&mut source, &mut decoder) {
             Ok(mut frame) => drain(&mut frame)?,

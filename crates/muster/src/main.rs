@@ -51,6 +51,7 @@ use crate::requests::REGISTRY;
 static ALLOCATOR: allocator::MiMalloc = allocator::MiMalloc;
 
 fn main() -> ExitCode {
+    allocator::purge_every_second();
     #[cfg(target_env = "gnu")]
     if cfg!(target_feature = "crt-static") {
         sys::use_built_in_name_services();

@@ -12,7 +12,6 @@ const INTERVAL: Duration = Duration::from_millis(100);
 
 /// Starts a thread that runs as long as the process.
 pub(crate) fn start() -> std::io::Result<()> {
-    allocator::purge_every_second();
     let watch = || {
         loop {
             std::thread::sleep(INTERVAL);

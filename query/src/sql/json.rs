@@ -75,7 +75,7 @@ fn member<'a>(text: &'a str, key: &str) -> Result<Option<&'a str>, JiterError> {
     } else {
         let mut next = json.next_object()?;
         while let Some(is_wanted) = next.map(|name| name == key) {
-            found = Some(take(&mut json)?).filter(|_| is_wanted).or(found);
+            found = is_wanted.then_some(take(&mut json)?).or(found);
             next = json.next_key()?;
         }
     }

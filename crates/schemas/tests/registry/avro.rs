@@ -31,6 +31,17 @@ fn changes_of_types() {
 }
 
 #[test]
+fn documentation_and_aliases_of_the_wrong_type_are_ignored() {
+    for note in [r#""doc":null"#, r#""doc":["a"]"#, r#""aliases":null"#, r#""aliases":"old""#, r#""aliases":["a",1]"#] {
+        let table = format!(
+            r#"full | {{"type":"record","name":"R",{note},"fields":[{{"name":"b",{note},"type":"int"}}]}} | {{"type":"record","name":"R","fields":[{{"name":"b","type":"int"}}]}}
+            full | {{"type":"enum","name":"E",{note},"symbols":["A"]}} | {{"type":"enum","name":"E","symbols":["A"]}}"#
+        );
+        check_changes(Avro, str::to_owned, &table);
+    }
+}
+
+#[test]
 fn changes_of_fields() {
     let table = r#"
         forward  | | {"name":"a","type":"int"}

@@ -76,6 +76,7 @@ impl Rewriter {
         if self.form != Form::Whole && object["type"] == "error" {
             object["type"] = "record".into();
         }
+        self.drop_malformed_notes(object);
         sort_aliases(object, |alias| self.full_name(alias, namespace));
         let fields = object.get_mut("fields").and_then(Value::as_array_mut);
         for field in fields.into_iter().flatten() {
@@ -85,6 +86,10 @@ impl Rewriter {
     }
 
     fn field(&mut self, field: &mut Map<String, Value>, namespace: &str) -> Result<(), InvalidSchema> {
+        if let Some(Value::Array(aliases)) = field.get_mut("aliases").filter(|_| self.form != Form::Whole) {
+            aliases.retain(Value::is_string);
+        }
+        self.drop_malformed_notes(field);
         sort_aliases(field, str::to_owned);
         field.retain(|key, value| !(key == "order" && value == "ascending" || key == "doc" && value.is_null()));
         if self.form != Form::Whole
@@ -93,6 +98,17 @@ impl Rewriter {
             field.insert(HAS_DEFAULT.into(), default);
         }
         self.schema(field.get_mut("type").ok_or(InvalidSchema::FieldWithoutType)?, namespace)
+    }
+
+    /// The parser refuses a `doc` or `aliases` of the wrong type, but registered schemas have them.
+    fn drop_malformed_notes(&self, object: &mut Map<String, Value>) {
+        if self.form != Form::Whole {
+            object.retain(|key, value| match key.as_str() {
+                "doc" => value.is_string(),
+                "aliases" => value.as_array().is_some_and(|aliases| aliases.iter().all(Value::is_string)),
+                _ => true,
+            });
+        }
     }
 
     /// A name without a namespace begins with a dot.

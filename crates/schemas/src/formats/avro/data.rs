@@ -80,6 +80,7 @@ impl Avro {
             }
             (Schema::Bytes | Schema::Fixed(_), Json::String(text), _) => Value::Bytes(bytes(text)),
             (Schema::Decimal(_), Json::String(text), _) => {
+                let text = if text.is_empty() { "\0" } else { text };
                 Decimal::new(bytes(text)).map_or(Value::Null, Value::Decimal)
             }
             (Schema::Date, _, Some(days)) => Value::Date(days as i32),
