@@ -22,8 +22,8 @@ fn main() {
         println!("cargo::rerun-if-changed={}", crates.join(part).display());
     }
     let out = PathBuf::from(variable("OUT_DIR"));
-    // OUT_DIR is TARGET_DIR/PROFILE/build/vmm-HASH/out.
-    let target_dir = out.ancestors().nth(4).unwrap_or(&out).join("guest-agent");
+    let profile = out.ancestors().find(|path| path.ends_with("debug") || path.ends_with("release"));
+    let target_dir = profile.and_then(Path::parent).unwrap_or(&out).join("guest-agent");
     let target = variable("TARGET");
     build(&crates, &target_dir, &target);
     let binary = target_dir.join(&target).join("release/guest-agent");

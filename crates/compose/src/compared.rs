@@ -83,7 +83,9 @@ const FILES: [(&str, &str); 4] = [
 
 /// `scripts/setup --references` puts it beside the profiles' directories.
 fn docker_compose() -> PathBuf {
-    std::env::current_exe().unwrap().ancestors().nth(3).unwrap().join("docker-compose/bin/docker-compose")
+    let program = std::env::current_exe().unwrap();
+    let profile = program.ancestors().find(|path| path.ends_with("debug") || path.ends_with("release")).unwrap();
+    profile.with_file_name("docker-compose/bin/docker-compose")
 }
 
 fn manifest(text: &str, path: &Path) -> String {

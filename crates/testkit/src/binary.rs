@@ -27,9 +27,24 @@ pub fn muster_binary() -> anyhow::Result<PathBuf> {
 /// # Errors
 /// If the test does not run from Cargo's target folder.
 pub fn binary_beside_test() -> anyhow::Result<PathBuf> {
-    let test = std::env::current_exe().context("where does this test run from?")?;
-    // TARGET/PROFILE/deps/test-HASH -> TARGET/PROFILE/muster
-    Ok(test.ancestors().nth(2).context("the test stands in no target folder")?.join("muster"))
+    Ok(profile_directory()?.join("muster"))
+}
+
+/// Cargo's target directory, in which the scripts also install the tools of the tests.
+///
+/// # Errors
+/// If this program does not run from it.
+pub fn target_directory() -> anyhow::Result<PathBuf> {
+    let mut directory = profile_directory()?;
+    directory.pop();
+    Ok(directory)
+}
+
+/// How deep a test lies below this directory is up to Cargo.
+fn profile_directory() -> anyhow::Result<PathBuf> {
+    let program = std::env::current_exe().context("where does this program run from?")?;
+    let profile = program.ancestors().find(|path| path.ends_with("debug") || path.ends_with("release"));
+    Ok(profile.with_context(|| format!("{} is not in Cargo's target directory", program.display()))?.to_owned())
 }
 
 /// Puts a copy of the binary under test at `to`, ready to be run.

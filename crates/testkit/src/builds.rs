@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 
 use crate::{Process, Shell, in_own_network};
 
@@ -41,8 +41,7 @@ pub fn prepare(shell: &Shell) -> anyhow::Result<(Process, Shell)> {
 /// # Errors
 /// If that script has not run.
 pub fn images() -> anyhow::Result<std::path::PathBuf> {
-    let images =
-        std::env::current_exe()?.ancestors().nth(3).context("there is no target directory")?.join("project-images");
+    let images = crate::target_directory()?.join("project-images");
     ensure!(images.join("stamp").exists(), "run `scripts/project-images {}` first", images.display());
     Ok(images)
 }

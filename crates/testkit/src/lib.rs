@@ -41,7 +41,7 @@ mod wait;
 pub mod web_load;
 
 pub use apache_kafka::{Java, Kafka};
-pub use binary::{binary_beside_test, copy_muster_binary, muster_binary};
+pub use binary::{binary_beside_test, copy_muster_binary, muster_binary, target_directory};
 pub use buckets::Buckets;
 pub use cluster::{Cluster, Folder};
 pub use enclave::{Enclave, Network};

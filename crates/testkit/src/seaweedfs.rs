@@ -10,14 +10,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use serde_json::json;
 
 use crate::{Process, Shell, free_port, tcp_is_closed, wait_until};
 
 pub fn serve(shell: &Shell, port: u16) -> anyhow::Result<Process> {
-    // This program is in TARGET/PROFILE/deps or TARGET/PROFILE/examples.
-    let weed = std::env::current_exe()?.ancestors().nth(3).context("no target directory")?.join("seaweedfs/bin/weed");
+    let weed = crate::target_directory()?.join("seaweedfs/bin/weed");
     ensure!(weed.exists(), "{} is missing: run `scripts/setup --s3`", weed.display());
     let key = json!({ "accessKey": "MADEUPID", "secretKey": "madeupsecret" });
     let users = json!({ "identities": [{ "name": "a", "credentials": [key], "actions": ["Admin"] }] });

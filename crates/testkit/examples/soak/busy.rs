@@ -44,10 +44,8 @@ pub fn memory(_: &Options, figures: &mut Figures) {
 
 /// Returns MB per second. The program fails unless its group has read each record once.
 fn flow(node: &Node) -> anyhow::Result<f64> {
-    // This program is TARGET/PROFILE/examples/soak.
-    let program =
-        std::env::current_exe()?.ancestors().nth(3).context("no target directory")?.join("stock-clients/flow");
-    ensure!(program.exists(), "{} is missing: `make test WHAT=soak` builds it, with a current Go", program.display());
+    let program = testkit::target_directory()?.join("stock-clients/flow");
+    ensure!(program.exists(), "{} is missing: `make test WHAT=soak` builds it", program.display());
     let flags = format!("-broker={} -topic={TOPIC} -partitions={PARTITIONS} -seconds={SECONDS}", node.kafka);
     let finished = run(&program, &Vec::from_iter(flags.split(' ')), Stdio::null(), LONG)?;
     let rate = String::from_utf8_lossy(&finished.stdout).split(' ').next().and_then(|rate| rate.parse().ok());

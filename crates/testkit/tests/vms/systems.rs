@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::process::Stdio;
 
-use anyhow::{Context, Result, ensure};
-use testkit::{Cluster, Folder, Node, binary_beside_test, run, wait_until};
+use anyhow::{Result, ensure};
+use testkit::{Cluster, Folder, Node, run, wait_until};
 
 use crate::disks::{LIMIT, ensure_clean, muster, prints, shell, stop};
 use crate::witness::isolated;
@@ -32,8 +32,7 @@ echo garbage was sent >/dev/console
 
 /// Builds the image once; it is kept in the target directory.
 pub fn image(suite: &str) -> Result<PathBuf> {
-    let cache =
-        binary_beside_test()?.ancestors().nth(2).context("no target directory")?.join("system-image").join(suite);
+    let cache = testkit::target_directory()?.join("system-image").join(suite);
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/system-image");
     let built = run(script, &[suite, &cache.to_string_lossy()], Stdio::null(), 3 * LIMIT)?;
     ensure!(built.status.success(), "{}", built.text());

@@ -75,12 +75,7 @@ fn point_at(shell: &Shell, cluster: &Cluster) -> Result<()> {
 }
 
 fn start_worker(shell: &Shell) -> Result<Process> {
-    // This program is TARGET/PROFILE/examples/soak.
-    let python = std::env::current_exe()?
-        .ancestors()
-        .nth(3)
-        .context("no target directory")?
-        .join("stock-clients/python/bin/python");
+    let python = testkit::target_directory()?.join("stock-clients/python/bin/python");
     let program = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/python/with_share_consumer.py");
     shell.start(
         "worker",

@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use testkit::{Folder, Java, Process, wait_until};
 
 use super::LIMIT;
@@ -25,9 +25,7 @@ pub enum Library {
 
 /// Where `scripts/stock-clients` has installed those of a language.
 pub fn installed(language: &str) -> anyhow::Result<PathBuf> {
-    // TARGET/PROFILE/deps/cluster-HASH
-    let test = std::env::current_exe()?;
-    let folder = test.ancestors().nth(3).context("no target directory")?.join("stock-clients").join(language);
+    let folder = testkit::target_directory()?.join("stock-clients").join(language);
     ensure!(folder.join("installed").exists(), "{} is missing: `make test` installs it", folder.display());
     Ok(folder)
 }
