@@ -12,7 +12,7 @@ use super::source::Source;
 use crate::test::conditions;
 
 /// Libraries that only tests use. The demo's build leaves them out.
-const TEST_LIBRARIES: &[&str] = &["proptest", "rand_xorshift", "unarray"];
+const TEST_LIBRARIES: &[&str] = &["core_detect", "proptest", "rand_xorshift", "unarray"];
 
 /// Checks the manifests and the test programs.
 ///

@@ -38,7 +38,9 @@ fn avro_keeps_order_digits_and_logical_types() {
 fn avro_reads_a_linked_list_of_many_nodes() {
     let node = r#"{"type": "record", "name": "Node", "fields": [{"name": "next", "type": ["null", "Node"]}]}"#;
     let data = [&[2; 24][..], &[0]].concat();
-    assert_eq!(reader(Format::Avro, node)(&data), format!("{}null{}", r#"{"next":"#.repeat(25), "}".repeat(25)));
+    // Unoptimized, the library needs more stack than a test has.
+    let reading = std::thread::Builder::new().stack_size(16 << 20).spawn(move || reader(Format::Avro, node)(&data));
+    assert_eq!(reading.unwrap().join().unwrap(), format!("{}null{}", r#"{"next":"#.repeat(25), "}".repeat(25)));
 }
 
 #[test]

@@ -55,6 +55,8 @@ const SETTLE: Nanos = ms(20_000);
 pub struct Background {
     outside: Shared,
     processes: BTreeMap<NodeIx, WorkerProcess>,
+    /// Whether nodes run workers. While all nodes are down, there are no processes all the same.
+    has_workers: bool,
     clients: Tasks,
     /// The workers' requests to cores, by ticket.
     waiting: BTreeMap<u64, Answer>,
@@ -74,6 +76,7 @@ impl Background {
         Background {
             outside,
             processes: BTreeMap::new(),
+            has_workers: false,
             clients,
             waiting: BTreeMap::new(),
             tickets: 0,
@@ -86,7 +89,8 @@ impl Background {
 
 impl World {
     pub fn background_step(&mut self) {
-        if self.background.clients.is_empty() && !self.needs_workers() {
+        self.background.has_workers = !self.background.clients.is_empty() || self.needs_workers();
+        if !self.background.has_workers {
             self.background.processes.clear();
             return;
         }
@@ -116,7 +120,7 @@ impl World {
 
     /// Workers replace the replicas of volumes and remove what moves leave, so the nodes cannot converge without them.
     fn needs_workers(&mut self) -> bool {
-        if self.background.processes.is_empty() {
+        if !self.background.has_workers {
             return false;
         }
         if !self.finale.quiet {
@@ -260,7 +264,7 @@ impl World {
     pub fn background_done(&mut self) -> bool {
         let background = &mut self.background;
         if background.clients.is_empty() {
-            return background.processes.is_empty();
+            return !background.has_workers;
         }
         if self.queue.now > *background.finish_by.get_or_insert(self.queue.now + FINISH) {
             let (awaited, unfinished) =
