@@ -5,7 +5,7 @@ use std::sync::Arc;
 use base::Millis;
 use base::simulation::{Plant, planted};
 use futures::future::join3;
-use metadata::ImageChores;
+use metadata::{ImageChange, ImageChores};
 
 use super::Images;
 use crate::Result;
@@ -45,12 +45,24 @@ impl Images {
         // The files are listed first, so that the state has whatever made one of them come here.
         let files = self.files.list_images()?;
         let current = if planted(Plant::ImagesCollectedByOldState) { local } else { self.latest().await? };
-        let ImageChores { reports, removals } = current.image_chores(me, &files);
+        let ImageChores { mut reports, mut removals } = current.image_chores(me, &files);
         if self.files.list_images()? != files {
             return Ok(());
         }
+        // An import that has timed out may still be in the log. A read does not wait for it, but a write does.
+        if reports.is_empty() {
+            reports.extend(removals.first().map(|digest| ImageChange::Report {
+                digest: digest.clone(),
+                node: me,
+                present: false,
+            }));
+        }
         for report in reports {
             self.record(report).await?;
+        }
+        if !planted(Plant::ImagesCollectedByOldState) {
+            let unneeded = self.context.metadata().image_chores(me, &files).removals;
+            removals.retain(|digest| unneeded.contains(digest));
         }
         for digest in removals {
             tracing::info!(digest, "removing an image file that is not needed, or is truncated");
