@@ -36,6 +36,7 @@ impl World {
         cfg.faults.0.retain(|fault| FAULTS.contains(fault) && self.cfg.faults.0.contains(fault));
         let mut new = World::new(cfg);
         new.finale.is_restored = true;
+        outside.store.is_safe_from_rot = true;
         new.background.outside.lock().store = take(&mut outside.store);
         let original = take(&mut outside.backups);
         drop(outside);

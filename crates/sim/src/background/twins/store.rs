@@ -23,6 +23,8 @@ pub struct StoreFiles {
     files: BTreeMap<String, StoredFile>,
     /// A chunk has been altered or lost, so a restore may fail as damaged.
     pub has_rotted: bool,
+    /// A new cluster restores from it, and could not make another backup in place of a damaged one.
+    pub is_safe_from_rot: bool,
     pub is_down: bool,
     /// These uploads have failed for their senders, and are still on their way.
     late: Vec<(String, Vec<u8>)>,
@@ -139,7 +141,7 @@ impl Backend for Bucket {
             }))
             .boxed();
         }
-        if self.0.fault("chunks rotted", 4) {
+        if !self.0.with(|outside| outside.store.is_safe_from_rot) && self.0.fault("chunks rotted", 4) {
             self.rot();
         }
         let put = move |store: &mut StoreFiles, modified_ms| {
