@@ -23,6 +23,7 @@ const SNAPPY_JAVA_HEADER_BYTES: usize = 16;
 const SNAPPY_JAVA_BLOCK_BYTES: usize = 32 << 10;
 /// At best, three bytes of Snappy stand for 64.
 const SNAPPY_RATIO_MAX: usize = 22;
+const LZ4_END_MARK_BYTES: usize = 4;
 const ZSTD_MAGIC: &[u8] = b"\x28\xb5\x2f\xfd";
 
 /// The records behind a header, uncompressed.
@@ -31,7 +32,7 @@ pub(crate) fn reader<'a>(compression: Compression, records: &'a [u8]) -> io::Res
         Compression::None => Box::new(records),
         Compression::Gzip => Box::new(BufReader::new(MultiGzDecoder::new(records))),
         Compression::Snappy => Box::new(BufReader::new(Snappy::new(records))),
-        Compression::Lz4 => Box::new(BufReader::new(FrameDecoder::new(records))),
+        Compression::Lz4 => Box::new(BufReader::new(Lz4(FrameDecoder::new(records)))),
         Compression::Zstd => {
             check_zstd_window(records)?;
             Box::new(BufReader::new(StreamingDecoder::new(records).map_err(io::Error::other)?))
@@ -90,6 +91,19 @@ pub(crate) fn damaged() -> io::Error {
 /// It may be sound, and would take too much memory.
 pub(crate) fn too_large() -> io::Error {
     io::ErrorKind::FileTooLarge.into()
+}
+
+/// An LZ4 frame. It may lack its end mark, because muster 0.4 accepted and stored such records.
+struct Lz4<'a>(FrameDecoder<&'a [u8]>);
+
+impl Read for Lz4<'_> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let is_last_block = self.0.get_ref().len() < LZ4_END_MARK_BYTES;
+        match self.0.read(out) {
+            Err(error) if is_last_block && error.kind() == io::ErrorKind::UnexpectedEof => Ok(0),
+            read => read,
+        }
+    }
 }
 
 /// Snappy blocks, one after the other.

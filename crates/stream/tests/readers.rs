@@ -263,6 +263,7 @@ fn times_are_looked_up_inside_compressed_batches() {
         ("snappy", compressed(2, snappy)),
         ("snappy of Java", compressed(2, snappy_of_java)),
         ("lz4", compressed(3, lz4)),
+        ("lz4 without its end mark", compressed(3, |records| lz4(records).split_last_chunk::<4>().unwrap().0.to_vec())),
         ("zstd", compressed(4, zstd)),
     ];
     for (codec, batch) in batches {

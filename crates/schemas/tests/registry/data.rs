@@ -19,6 +19,18 @@ fn reader(format: Format, text: &str) -> impl Fn(&[u8]) -> String + use<> {
 }
 
 #[test]
+fn an_avro_decimal_of_no_bytes_is_zero() {
+    let decimal = r#"{"type": "bytes", "logicalType": "decimal", "precision": 6, "scale": 2}"#;
+    assert_eq!(reader(Format::Avro, decimal)(b"\x00"), r#""0.00""#);
+    let prices = reader(Format::Avro, &format!(r#"{{"type": "array", "items": ["null", {decimal}]}}"#));
+    assert_eq!(prices(b"\x06\x02\x04\xfb\x2e\x02\x00\x00\x00"), r#"["-12.34","0.00",null]"#);
+    assert_eq!(
+        reader(Format::Avro, ORDER)(b"\x02\x02\x02\x01\x02\x04\x02\x00\x00\x00\x00"),
+        r#"{"id":1,"day":"1970-01-02","price":"0.01","next":{"id":2,"day":"1970-01-02","price":"0.00","next":null,"note":null},"note":null}"#
+    );
+}
+
+#[test]
 fn avro_keeps_order_digits_and_logical_types() {
     let read = reader(Format::Avro, ORDER);
     assert_eq!(

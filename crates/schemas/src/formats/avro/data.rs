@@ -4,8 +4,11 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 
+use apache_avro::error::Details;
 use apache_avro::reader::datum::GenericDatumReader;
-use apache_avro::schema::{RecordField, RecordSchema, ResolvedSchema, SchemaKind};
+use apache_avro::schema::{
+    DecimalSchema, InnerDecimalSchema, RecordField, RecordSchema, ResolvedSchema, SchemaKind, UnionSchema,
+};
 use apache_avro::types::Value;
 use apache_avro::{BigDecimal, Decimal, Schema};
 use data_encoding::BASE64;
@@ -31,19 +34,13 @@ const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 impl Avro {
     /// With a `later` schema, records also get its fields, as Avro's readers resolve them.
     pub(in crate::formats) fn json(&self, data: &[u8], later: Option<&Avro>) -> Result<Resolved, DataError> {
-        // The library's default of 32 would refuse a linked list of 16 nodes. The stack of the decoding process is the limit.
-        apache_avro::util::max_decode_recursion_depth(usize::MAX);
-        let names = ResolvedSchema::try_from(&self.all)?;
-        let mut input = Input { data, is_exhausted: false };
-        let value =
-            GenericDatumReader::builder(&self.root).resolved_writer_schemata(names).build()?.read_value(&mut input);
-        if input.is_exhausted {
-            return Err(DataError::Truncated);
-        }
-        let value = value?;
-        if !input.data.is_empty() {
-            return Err(DataError::TrailingBytes(input.data.len()));
-        }
+        let value = match decode(&self.all, &self.root, data) {
+            // The library refuses a decimal of no bytes, which muster has always read as zero.
+            Err(DataError::Avro(error)) if matches!(error.details(), Details::DecimalIsZeroLength) => {
+                decode(&decimals_as_bytes(self.all.clone())?, &decimals_as_bytes(self.root.clone())?, data)?
+            }
+            decoded => decoded?,
+        };
         let (later, lacks_field) = (later.map(|it| (it, &it.root)), &Cell::default());
         let json = serde_json::to_string(&Datum { avro: self, schema: &self.root, value: &value, later, lacks_field })?;
         Ok(Resolved { json, lacks_field: lacks_field.get() })
@@ -78,11 +75,7 @@ impl Avro {
             (Schema::Map(map), Json::Object(entries), _) => {
                 return entries.iter().map(|(key, it)| (key.clone(), self.default_json(&map.types, it))).collect();
             }
-            (Schema::Bytes | Schema::Fixed(_), Json::String(text), _) => Value::Bytes(bytes(text)),
-            (Schema::Decimal(_), Json::String(text), _) => {
-                let text = if text.is_empty() { "\0" } else { text };
-                Decimal::new(bytes(text)).map_or(Value::Null, Value::Decimal)
-            }
+            (Schema::Bytes | Schema::Fixed(_) | Schema::Decimal(_), Json::String(text), _) => Value::Bytes(bytes(text)),
             (Schema::Date, _, Some(days)) => Value::Date(days as i32),
             (Schema::TimeMillis, _, Some(count)) => Value::TimeMillis(count as i32),
             (Schema::TimeMicros, _, Some(count)) => Value::TimeMicros(count),
@@ -97,6 +90,40 @@ impl Avro {
         serde_json::to_value(Datum { avro: self, schema, value: &value, later: None, lacks_field: &Cell::default() })
             .unwrap_or_default()
     }
+}
+
+fn decode(all: &Schema, root: &Schema, data: &[u8]) -> Result<Value, DataError> {
+    // The library's default of 32 would refuse a linked list of 16 nodes. The stack of the decoding process is the limit.
+    apache_avro::util::max_decode_recursion_depth(usize::MAX);
+    let names = ResolvedSchema::try_from(all)?;
+    let mut input = Input { data, is_exhausted: false };
+    let value = GenericDatumReader::builder(root).resolved_writer_schemata(names).build()?.read_value(&mut input);
+    if input.is_exhausted {
+        return Err(DataError::Truncated);
+    }
+    let value = value?;
+    if !input.data.is_empty() {
+        return Err(DataError::TrailingBytes(input.data.len()));
+    }
+    Ok(value)
+}
+
+fn decimals_as_bytes(mut schema: Schema) -> Result<Schema, apache_avro::Error> {
+    let parts = match &mut schema {
+        Schema::Decimal(DecimalSchema { inner: InnerDecimalSchema::Bytes, .. }) => return Ok(Schema::Bytes),
+        Schema::Union(union) => {
+            let branches = union.variants().iter().cloned().map(decimals_as_bytes);
+            return Ok(Schema::Union(UnionSchema::new(branches.collect::<Result<_, _>>()?)?));
+        }
+        Schema::Record(record) => record.fields.iter_mut().map(|field| &mut field.schema).collect(),
+        Schema::Array(array) => vec![&mut *array.items],
+        Schema::Map(map) => vec![&mut *map.types],
+        _ => Vec::new(),
+    };
+    for part in parts {
+        *part = decimals_as_bytes(std::mem::replace(part, Schema::Null))?;
+    }
+    Ok(schema)
 }
 
 /// Notices a read beyond the end, for which the library has a dozen errors.
@@ -191,14 +218,18 @@ impl Serialize for Datum<'_> {
             (Value::Union(branch, value), Schema::Union(union)) => {
                 Datum { schema: &union.variants()[*branch as usize], value, ..*self }.serialize(out)
             }
+            (Value::Decimal(digits), Schema::Decimal(decimal)) => {
+                BigDecimal::new(digits.clone().into(), decimal.scale as i64).to_plain_string().serialize(out)
+            }
+            (Value::Bytes(bytes), Schema::Decimal(_)) => {
+                let digits = Decimal::new(if bytes.is_empty() { &[0] } else { &bytes[..] });
+                Datum { value: &Value::Decimal(digits.map_err(serde::ser::Error::custom)?), ..*self }.serialize(out)
+            }
             (Value::Bytes(bytes), _) if matches!(read, Some(Schema::String)) => {
                 String::from_utf8_lossy(bytes).serialize(out)
             }
             (Value::String(text), _) if matches!(read, Some(Schema::Bytes)) => {
                 BASE64.encode(text.as_bytes()).serialize(out)
-            }
-            (Value::Decimal(digits), Schema::Decimal(decimal)) => {
-                BigDecimal::new(digits.clone().into(), decimal.scale as i64).to_plain_string().serialize(out)
             }
             (value, _) => scalar(value, out),
         }
