@@ -89,3 +89,102 @@ impl Images {
         repaired
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::pin::pin;
+
+    use async_trait::async_trait;
+    use base::{ClusterId, NodeId, Wall};
+    use compute::ImageRef;
+    use engine::{Reply, Request};
+    use futures::FutureExt;
+    use metadata::{Command, CommandEnvelope, CommandResult, ImageRecord, Metadata};
+    use parking_lot::Mutex;
+
+    use super::*;
+    use crate::Services;
+    use crate::ports::{Files, IncomingFile, OutgoingFile};
+    use crate::testing::TestNode;
+
+    /// The lengths of a host's image files, by digest.
+    struct ImageFiles(Mutex<BTreeMap<String, u64>>);
+
+    #[async_trait]
+    impl Files for ImageFiles {
+        fn list_images(&self) -> Result<BTreeMap<String, u64>> {
+            Ok(self.0.lock().clone())
+        }
+
+        async fn remove_image(&self, digest: String) -> Result<()> {
+            self.0.lock().remove(&digest);
+            Ok(())
+        }
+
+        fn has_image(&self, _: &ImageRef) -> bool {
+            unreachable!()
+        }
+
+        async fn is_image_sound(&self, _: String) -> Result<bool> {
+            unreachable!()
+        }
+
+        async fn open_image(&self, _: ImageRef) -> Result<Box<dyn OutgoingFile>> {
+            unreachable!()
+        }
+
+        async fn open_volume(&self, _: u64, _: Option<u64>) -> Result<Box<dyn OutgoingFile>> {
+            unreachable!()
+        }
+
+        async fn create_image(&self, _: ImageRef, _: u64) -> Result<Box<dyn IncomingFile>> {
+            unreachable!()
+        }
+
+        async fn create_volume(&self, _: u64, _: Option<u64>, _: u64, _: u64) -> Result<Box<dyn IncomingFile>> {
+            unreachable!()
+        }
+    }
+
+    /// Runs one collection, and returns the files that it leaves. The next write also commits the entries in `uncommitted`.
+    fn collect(files: BTreeMap<String, u64>, mut uncommitted: Vec<Command>) -> BTreeMap<String, u64> {
+        let node = TestNode::new();
+        node.change(|state| state.metadata = Metadata::bootstrap(ClusterId([1; 16]), wire::Member::default(), Wall(0)));
+        let images = Images {
+            context: node.context(),
+            services: Services::new(node.context()),
+            files: Arc::new(ImageFiles(Mutex::new(files))),
+            fetches: Default::default(),
+            collection: Default::default(),
+        };
+        let mut collection = pin!(images.collect());
+        while collection.as_mut().now_or_never().transpose().unwrap().is_none() {
+            let asked = node.next_request().expect("the collection waits for the core");
+            let Request::Command(command) = asked.request else {
+                asked.answer.send(Reply::Done).unwrap();
+                continue;
+            };
+            for command in uncommitted.drain(..).chain([command]) {
+                node.change(|state| {
+                    let index = state.metadata.applied + 1;
+                    state.metadata.apply(index, &CommandEnvelope::new(None, Wall(0), command));
+                });
+            }
+            asked.answer.send(Reply::Command { index: 0, result: CommandResult::Done }).unwrap();
+        }
+        images.files.list_images().unwrap()
+    }
+
+    #[test]
+    fn a_file_stays_if_its_import_is_still_in_the_log() {
+        let digest = "ab".repeat(32);
+        let files = BTreeMap::from([(digest.clone(), 100)]);
+        let image = ImageRef { digest, kind: Default::default(), bytes: 100, config: Default::default() };
+        let record = Box::new(ImageRecord { image, source: "a file".into(), fingerprint: None, imported: Wall(0) });
+        let change = ImageChange::Put { name: "late".into(), record, node: NodeId(1) };
+
+        assert_eq!(collect(files.clone(), vec![Command::ChangeImages { change }]), files);
+        assert_eq!(collect(files, Vec::new()), BTreeMap::new());
+    }
+}
