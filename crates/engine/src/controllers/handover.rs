@@ -4,6 +4,7 @@ use base::simulation::{Mark, mark};
 use base::{GroupId, NodeId, ReplicaId};
 use multiraft::GroupStatus;
 
+use super::membership::caught_up;
 use crate::view::{Action, View};
 
 /// Moves every leadership to the voter that is furthest, because this node stops or its disk is stuck.
@@ -25,7 +26,7 @@ pub(crate) fn when_drained(view: &View<'_>) -> Vec<Action> {
     }
     let successor = |group: GroupId| {
         let status = view.raft.status(group)?;
-        let to = furthest_voter(&status, |replica| view.node_of(group, *replica).is_some_and(serves))?;
+        let to = ready_voter(&status, |replica| view.node_of(group, *replica).is_some_and(serves))?;
         mark(Mark::DrainedNodeHandedOver);
         Some(Action::TransferLeader { group, to })
     };
@@ -65,6 +66,13 @@ pub(crate) fn of_troubled_volumes(view: &View<'_>) -> Vec<Action> {
         Some(Action::TransferLeader { group, to: able[(turn as usize / 3).checked_rem(able.len())?] })
     };
     view.groups.range(GroupId::of_volume(0)..).filter_map(successor).collect()
+}
+
+/// As [`furthest_voter`], if that one has caught up. A transfer blocks proposals until it has, and it may never do so.
+pub(super) fn ready_voter(status: &GroupStatus, fits: impl Fn(&ReplicaId) -> bool) -> Option<ReplicaId> {
+    let follows =
+        |replica: &ReplicaId| status.progress.iter().any(|p| p.replica == *replica && caught_up(p, status.commit));
+    furthest_voter(status, |replica| fits(replica) && follows(replica))
 }
 
 /// The voter among those that `fits` that has most of the log, of a group that this node leads.

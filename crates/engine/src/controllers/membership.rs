@@ -633,6 +633,15 @@ mod tests {
     }
 
     #[test]
+    fn a_draining_leader_hands_over_only_to_a_voter_that_has_caught_up() {
+        let mut status = led(&[1, 2, 3], &[]);
+        let serves = |replica: &ReplicaId| *replica == ReplicaId(2);
+        assert_eq!(handover::ready_voter(&status, serves), Some(ReplicaId(2)));
+        status.progress.iter_mut().filter(|it| it.replica == ReplicaId(2)).for_each(|it| it.matched = 1);
+        assert_eq!(handover::ready_voter(&status, serves), None);
+    }
+
+    #[test]
     fn a_sound_voter_does_not_go_while_one_that_is_far_behind_would_be_needed() {
         let mut status = led(&[1, 2, 3], &[]);
         status.progress.iter_mut().filter(|it| it.replica == ReplicaId(2)).for_each(|it| it.matched = 0);

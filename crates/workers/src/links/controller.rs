@@ -137,6 +137,8 @@ impl Controller<'_> {
     async fn drain(&mut self) -> LinkStep {
         let link = self.link;
         let began = link.context.now().mono;
+        // The first round rarely sees a fetch that began during the promotion, so it never decides against it, however slow it is.
+        let mut may_refuse = false;
         loop {
             let mut reasons = link.copy_definitions().await;
             let state = link.context.metadata();
@@ -149,9 +151,10 @@ impl Controller<'_> {
             if reasons.is_empty() {
                 return LinkStep::Drained(state.mirrors_digest(record));
             }
-            if link.context.elapsed(began) >= DRAINING_PATIENCE {
+            if may_refuse && link.context.elapsed(began) >= DRAINING_PATIENCE {
                 return LinkStep::Refuse(reasons);
             }
+            may_refuse = true;
             link.context.sleep(DRAINING_PAUSE).await;
         }
     }
