@@ -3,7 +3,7 @@
 use base::{GroupId, NodeId};
 use compute::VolumeRecord;
 use metadata::AlertSeverity::{Critical, Warning};
-use metadata::{Alert, Metadata, ReplicaRecord};
+use metadata::{Alert, Metadata, PartitionRecord, ReplicaRecord};
 use ports::limits::VOLUME_ALERT_PERCENT;
 use rpc::human::count;
 use volume::{Status, Trouble};
@@ -153,6 +153,23 @@ pub(crate) fn full_volumes(facts: &Facts<'_>) -> Vec<Alert> {
     used.filter_map(one).collect()
 }
 
+fn remedy_for_stall<'a>(
+    metadata: &Metadata,
+    record: &PartitionRecord,
+    sight: impl Fn(NodeId, GroupId) -> Sighting<'a>,
+) -> String {
+    let mut remedy = "its reads and writes wait until most of these nodes work again; remove those that are gone for good; on full ones, free space, or restart its VM, which may then write a little to delete files".to_owned();
+    let states = || record.replicas.iter().map(|it| (it.node, ReplicaState::of(it, sight(it.node, record.group))));
+    // A failed replica that is far behind makes no majority, not even for its own replacement.
+    if states().any(|(_, state)| matches!(state, ReplicaState::Failing(Trouble::Failed(_))))
+        && let Some((sound, _)) = states().find(|(_, state)| *state == ReplicaState::Ready)
+    {
+        let node = metadata.member_name(sound);
+        remedy += &format!("; if it stays stalled, `muster recover` on {node} keeps the replica that works");
+    }
+    remedy
+}
+
 pub(crate) fn volume_problems(facts: &Facts<'_>) -> Vec<Alert> {
     let sight = |node, group| match facts.reports.get(&node).and_then(|report| report.volumes.get(&group)) {
         Some(status) => Sighting::Running(status),
@@ -162,11 +179,9 @@ pub(crate) fn volume_problems(facts: &Facts<'_>) -> Vec<Alert> {
     let one = |volume: &VolumeRecord| {
         let (name, (problem, reason)) = (&volume.name, VolumeProblem::of(facts.metadata, volume, sight)?);
         let (severity, remedy) = match problem {
-            VolumeProblem::Stalled => (
-                Critical,
-                "its reads and writes wait until most of these nodes work again; remove those that are gone for good; on full ones, free space, or restart its VM, which may then write a little to delete files"
-                    .into(),
-            ),
+            VolumeProblem::Stalled => {
+                (Critical, remedy_for_stall(facts.metadata, facts.metadata.partitions.get(&volume.group()?)?, sight))
+            }
             VolumeProblem::Damaged => {
                 (Critical, "reading there fails; restore a snapshot or a backup, and check the disks".into())
             }
@@ -180,4 +195,33 @@ pub(crate) fn volume_problems(facts: &Facts<'_>) -> Vec<Alert> {
     let mut alerts: Vec<_> = facts.metadata.volumes.values().filter_map(one).collect();
     alerts.sort_by_key(|alert| alert.severity != Critical);
     alerts
+}
+
+#[cfg(test)]
+mod tests {
+    use base::{ClusterId, ReplicaId, Wall};
+
+    use super::*;
+
+    #[test]
+    fn a_stall_beside_a_failed_replica_names_the_node_that_can_recover() {
+        let member = wire::Member { node: NodeId(1), name: "node1".into(), ..wire::Member::default() };
+        let metadata = Metadata::bootstrap(ClusterId([1; 16]), member, Wall(0));
+        let voter = |id| ReplicaRecord { replica: ReplicaId(id), node: NodeId(id), voter: true, retired: false };
+        let record = PartitionRecord {
+            group: GroupId::of_volume(1),
+            topic: String::new(),
+            partition: 0,
+            born: Vec::new(),
+            replicas: [3, 2, 1].map(voter).into(),
+            epoch_base: 0,
+            coordinates: None,
+            assignment: None,
+        };
+        for (trouble, is_advised) in [(Trouble::Failed("no such file".into()), true), (Trouble::Full, false)] {
+            let statuses = [Status::default(), Status { trouble: Some(trouble), ..Status::default() }];
+            let sight = |node: NodeId, _| statuses.get(node.0 as usize - 1).map_or(Sighting::Silent, Sighting::Running);
+            assert_eq!(remedy_for_stall(&metadata, &record, sight).contains("`muster recover` on node1"), is_advised);
+        }
+    }
 }

@@ -552,6 +552,25 @@ fn nodes_go_as_ordered_and_orders_that_make_no_sense_say_what_does() {
 }
 
 #[test]
+fn a_node_with_a_wrong_clock_is_not_left_alone() {
+    let world = World::new(3);
+    let alert = metadata::Alert {
+        key: metadata::AlertKey { kind: "clock_skew".into(), subject: "node1".into() },
+        severity: metadata::AlertSeverity::Warning,
+        summary: "the clock of node1 is 400d ahead".into(),
+        remedy: String::new(),
+        reported_by: Some(NodeId(1)),
+    };
+    world.apply(metadata::Command::ChangeAlert { change: metadata::AlertChange::Raise(Box::new(alert)) });
+    world.value("node.leave", json!({ "node": "node3" })).unwrap();
+    let expected = "node1 would be the only node, and the clock of node1 is 400d ahead";
+    assert_eq!(world.value("node.leave", json!({ "node": "node2" })).unwrap_err().message, expected);
+    world.mood(2, Mood::Hangs);
+    assert_eq!(world.value("node.remove", json!({ "node": "node2" })).unwrap_err().message, expected);
+    world.value("node.remove", json!({ "node": "node2", "force": true })).unwrap();
+}
+
+#[test]
 fn a_node_that_leaves_already_is_replaced_and_said_again_once_it_is_gone_that_is_no_failure() {
     let world = World::new(3);
     let input = |with: &str| json!({ "node": "node3", "with": with });

@@ -15,7 +15,7 @@ struct Input {
     /// The node's name or id.
     #[schemars(length(min = 1, max = 63))]
     node: String,
-    /// Override the check that topics and volumes keep as many replicas as they should have.
+    /// Override the check that topics and volumes keep as many replicas as they should have, and that of the last node's clock.
     #[serde(default)]
     force: bool,
 }
@@ -47,6 +47,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<NodeRemovalStatus, OpErr
         if !input.force {
             check_topics(&metadata, node)?;
             super::check_volumes(&metadata, node)?;
+            super::check_last_clock(&metadata, node)?;
         }
     }
     change(&call, node, Command::RemoveNode { node, dead: false, successor: None }).await

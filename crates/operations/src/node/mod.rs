@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use base::{ErrorCode, Millis, NodeId};
-use metadata::{Command, Metadata, NodeLifecycle};
+use itertools::Itertools;
+use metadata::{AlertKey, Command, Metadata, NodeLifecycle};
 use ports::{Ports, node_name};
 use rpc::human::count;
 use rpc::{Call, OpError};
@@ -225,6 +226,16 @@ fn check_volumes(metadata: &Metadata, node: NodeId) -> Result<(), OpError> {
         node_name(metadata, node)
     );
     Err(OpError::failed_precondition(message).hint("add a node first, or use `--force` to override"))
+}
+
+/// Refuses to leave a node with a wrong clock alone. Nothing would correct its time, so it could delete records early.
+fn check_last_clock(metadata: &Metadata, node: NodeId) -> Result<(), OpError> {
+    let Ok(last) = metadata.staying().filter(|other| other.member.node != node).exactly_one() else { return Ok(()) };
+    let key = AlertKey { kind: "clock_skew".into(), subject: node_name(metadata, last.member.node) };
+    let Some(record) = metadata.alerts.get(&key) else { return Ok(()) };
+    let message = format!("{} would be the only node, and {}", key.subject, record.alert.summary);
+    Err(OpError::failed_precondition(message)
+        .hint("set that clock first, because records expire by it, or use `--force` to override"))
 }
 
 /// Whether a node is being removed already.

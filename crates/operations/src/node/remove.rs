@@ -15,7 +15,7 @@ struct Input {
     /// The node's name or id.
     #[schemars(length(min = 1, max = 63))]
     node: String,
-    /// Remove the node even though it answers.
+    /// Remove the node even though it answers, or the last node has a wrong clock.
     #[serde(default)]
     force: bool,
 }
@@ -49,6 +49,9 @@ async fn run(call: Call<Ports>, input: Input) -> Result<NodeRemovalStatus, OpErr
             input.node
         );
         return Err(OpError::failed_precondition(message).hint(hint));
+    }
+    if asks {
+        super::check_last_clock(&metadata, node)?;
     }
     change(&call, node, Command::RemoveNode { node, dead: true, successor: None }).await
 }

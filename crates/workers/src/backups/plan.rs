@@ -136,7 +136,14 @@ impl<'a> Planner<'a> {
     }
 
     fn cluster(&self, plan: &mut Plan<'a>) -> Result<()> {
-        if let Some(reason) = self.here.in_use() {
+        if let Some(mut reason) = self.here.in_use() {
+            if let Some(leftover) = self.here.volumes.values().find(|volume| volume.is_leftover()) {
+                let node = self.here.member_name(leftover.node);
+                reason += &format!(
+                    "; {node} has yet to delete the files of volume {}: start or remove it if it is down",
+                    leftover.name
+                );
+            }
             return Err(refused(reason));
         }
         for (name, topic) in self.contents.topics.iter().filter(|(name, _)| self.saved.check_writable(name).is_ok()) {
