@@ -1,5 +1,6 @@
 //! The reasons for which a job needs attention.
 
+use base::simulation::{Plant, planted};
 use base::{Millis, Wall};
 use compute::job::{Ending, JobRecord, Overlap, Run, Trigger};
 use metadata::Metadata;
@@ -18,7 +19,7 @@ pub fn job_problem(metadata: &Metadata, job: &JobRecord, now: Wall) -> Option<St
         .or_else(|| stuck_schedule(job, now))
         .or_else(|| blocked_schedule(metadata, job, now))
         .or_else(|| failed_run(job, now))
-        .or_else(|| replaced_runs(job))
+        .or_else(|| replaced_runs(job).filter(|_| !planted(Plant::ReplacedRunsUnnamed)))
 }
 
 /// A run has been replaced if a later one was created before it was cancelled.

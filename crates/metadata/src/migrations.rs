@@ -81,6 +81,7 @@ impl Metadata {
         let is_silent = |node| hosts.iter().any(|host| host.node == node && !host.reachable);
         if let Some(volume) =
             self.volumes_of(vm).find(|it| it.group().is_some_and(|group| self.is_stalled(group, is_silent)))
+            && !planted(Plant::StalledGuestMoved)
         {
             return Err(MoveObstacle::Passing(format!(
                 "volume {} is stalled: its nodes lack space, or do not answer",

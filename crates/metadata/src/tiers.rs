@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use base::simulation::{Plant, planted};
 use base::{ClusterVersion, ErrorCode, GroupId};
 use minicbor::{Decode, Encode};
 use stream::topic::{self, CLEANUP_POLICY, Compaction, DELETE_ON_DISABLE, REMOTE_STORAGE};
@@ -214,7 +215,7 @@ impl Metadata {
             TierChange::Configure(store) => {
                 self.check_secrets(store.secrets())?;
                 if tiers.store.replace(*store.clone()).is_none_or(|old| old.id != store.id) {
-                    if tiers.is_unused != Some(true) {
+                    if tiers.is_unused != Some(true) || planted(Plant::UnusedStoreKept) {
                         self.check_store_unused(false)?;
                     }
                     // After a recovery, partitions may have objects of which this state knows nothing.

@@ -179,7 +179,9 @@ const OF_CROWDING: &[Plant] = &[
     Plant::PlacementIgnoresConditions,
     Plant::ReplicasLeaveBeforeGuests,
     Plant::ReserveNeverLent,
+    Plant::SnapshotPlacedApart,
     Plant::SpareRetiredUnseen,
+    Plant::StalledGuestMoved,
 ];
 
 /// Mistakes that only runs with a sleeping app can show.
@@ -214,6 +216,8 @@ const OF_BATCH: &[Plant] = &[
     Plant::JobOffsetOutsideTransaction,
     Plant::ShareAcknowledgedEarly,
     Plant::ShareLockIgnored,
+    Plant::ShareMissesInSilence,
+    Plant::ReplacedRunsUnnamed,
 ];
 
 const OF_BALANCE: &[Plant] = &[
@@ -232,6 +236,8 @@ const OF_TIERS: &[Plant] = &[
     Plant::TierSharesFolders,
     Plant::TierTakesNewerForOrphans,
     Plant::TierTakesStaleUpload,
+    Plant::BackupEndsAtLostObject,
+    Plant::UnusedStoreKept,
 ];
 
 const OF_LINKS: &[Plant] = &[

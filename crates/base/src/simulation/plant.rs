@@ -237,6 +237,8 @@ super::table! {
             "A revision that does not become ready is not rolled back.",
         TickRepeated "tick-repeated"
             "A new leader starts the latest tick of a schedule again.",
+        ReplacedRunsUnnamed "replaced-runs-unnamed"
+            "A job whose runs are all replaced by the next counts as healthy.",
         StaleAttemptAccepted "stale-attempt-accepted"
             "The result of an attempt counts although its VM was already taken from it.",
         JobOffsetOutsideTransaction "job-offset-outside-transaction"
@@ -245,6 +247,8 @@ super::table! {
             "A share group confirms an acknowledgement before it is replicated.",
         ShareLockIgnored "share-lock-ignored"
             "A share group delivers a record that another member has locked.",
+        ShareMissesInSilence "share-misses-in-silence"
+            "A share group skips deleted records without noting them.",
         ReplicaEvicted "replica-evicted"
             "Draining a node stops its replicas like other VMs.",
         ChallengeNotReplicated "challenge-not-replicated"
@@ -387,6 +391,10 @@ super::table! {
             "Local records are deleted without a look at their objects.",
         TierTakesNewerForOrphans "tier-takes-newer-for-orphans"
             "An old copy of a node uploads and deletes beside the objects of the original.",
+        BackupEndsAtLostObject "backup-ends-at-lost-object"
+            "A backup saves nothing if the store has lost one object of a tier.",
+        UnusedStoreKept "unused-store-kept"
+            "A store without objects cannot be replaced while a topic is tiered.",
         TierSharesFolders "tier-shares-folders"
             "Clusters with the same store use the same folders.",
         TierTakesStaleUpload "tier-takes-stale-upload"
@@ -449,6 +457,10 @@ super::table! {
             "Records in pinned segments are given up because the file with their index is missing.",
         ReserveNeverLent "reserve-never-lent"
             "A volume that has filled its hosts takes no write, so its guest cannot delete anything.",
+        SnapshotPlacedApart "snapshot-placed-apart"
+            "A snapshot goes to other nodes than its volume.",
+        StalledGuestMoved "stalled-guest-moved"
+            "A guest begins to move while its writes wait for space.",
         OutdatedImageOpened "outdated-image-opened"
             "A replica takes an older copy of its files for the current one.",
         BlocksNotVerified "blocks-not-verified"

@@ -160,7 +160,7 @@ impl Deliveries {
         let dropped = Vec::from_iter(self.spans.extract_if(.., is_obsolete).map(|(_, span)| span.records));
         let unfinished = dropped.iter().map(|records| records.end - records.first);
         let count = unfinished.sum::<i64>() + (log_start - self.next).max(0);
-        if let Some(at) = now.filter(|_| count > 0) {
+        if let Some(at) = now.filter(|_| count > 0 && !planted(Plant::ShareMissesInSilence)) {
             self.missed = Some(self.missed.unwrap_or_default().plus(Missed { count: count.cast_unsigned(), at }));
         }
         let has_changed = !dropped.is_empty() || self.next < log_start;

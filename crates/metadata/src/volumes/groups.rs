@@ -1,5 +1,6 @@
 //! The Raft groups of replicated volumes: how tasks make them, and how VMs get them.
 
+use base::simulation::{Plant, planted};
 use base::{ClusterVersion, ErrorCode, GroupId, NodeId, VmId};
 use compute::{VOLUME_REPLICAS_MAX, VmRecord, VolumeChange, VolumeDraft, VolumeGrant, VolumeRecord, VolumeStep};
 
@@ -105,7 +106,9 @@ impl Metadata {
         let count = 1 + if volume.is_converting() { volume.snapshots.len() } else { 0 };
         let topic = format!("{GROUP_PREFIX}{}", volume.name);
         let need = Need { mib: volume.size_mib, uses_store: false };
-        let mut nodes = self.nodes_for_snapshot(context, volume).filter(|nodes| nodes.len() == replicas);
+        let mut nodes = self
+            .nodes_for_snapshot(context, volume)
+            .filter(|nodes| nodes.len() == replicas && !planted(Plant::SnapshotPlacedApart));
         let mut groups = Vec::new();
         for _ in 0..count {
             let group = GroupId::of_volume(self.next.group + 1);

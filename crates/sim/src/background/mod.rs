@@ -208,7 +208,9 @@ impl World {
                     .echoes
                     .insert(self.queue.now + ms(self.random.between(20, 500)), (*group, call.request.clone()));
             }
-            if let Request::Mirror { group, request: stream::mirror::MirrorRequest::StartAt(offset) } = call.request {
+            if let Request::Mirror { group, request: stream::mirror::MirrorRequest::StartAt(offset) }
+            | Request::DeleteRecords { group, offset } = call.request
+            {
                 self.checks.partitions.deletion_asked(group, offset);
             }
             self.ask(Owner::Worker(ticket), node, call.target, call.request, What::Other, timeout);

@@ -1,7 +1,6 @@
 //! The workers of one simulated process, and their ports to it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::ready;
 use std::io;
 use std::mem::take;
 use std::sync::Arc;
@@ -9,7 +8,7 @@ use std::sync::Arc;
 use base::{ClusterId, ErrorCode, GroupId, Incarnation, Millis, Mono, NodeId, Now};
 use engine::{Reply, Request, RequestError, Target};
 use futures::channel::{mpsc, oneshot};
-use futures::future::{BoxFuture, pending};
+use futures::future::{BoxFuture, OptionFuture, pending};
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use metadata::Metadata;
@@ -81,9 +80,18 @@ impl WorkerProcess {
         let guests = outside.clone();
         services.answer(move |call| twins::programs::answer(guests.clone(), call));
         let (host, tiers) = (outside.clone(), Arc::downgrade(&workers.tiers));
+        let core = port.clone();
         services.answer(move |GetHealth| {
             let tier = tiers.upgrade().map(|tiers| tiers.report());
-            ready(Ok(HealthReport { disk_full: host.lock().host(me).disk_full, tier, ..HealthReport::default() }))
+            let report = HealthReport { disk_full: host.lock().host(me).disk_full, tier, ..HealthReport::default() };
+            // A status takes much time, so it is asked for only if a queue may have missed records.
+            let status = (host.lock().queue.start > 0)
+                .then(|| core.request(Target::Here, core.now().mono.plus(Millis(1_000)), Request::Status));
+            async move {
+                let Some(Ok(Reply::Status(status))) = OptionFuture::from(status).await else { return Ok(report) };
+                let missed = status.groups.iter().flat_map(|view| view.missed_by_queues.clone()).flatten();
+                Ok(HealthReport { missed_by_queues: Some(missed.collect()), ..report })
+            }
         });
         let mut tasks = Tasks::default();
         if outside.with(|outside| outside.columns.is_some()) {

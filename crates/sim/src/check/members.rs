@@ -215,8 +215,9 @@ impl Members {
             return Err(format!("a learner votes: {it:?}"));
         }
         // A leader that goes votes beside all its successors until one of them has taken over.
-        let rests = it.outgoing.is_empty() && !hand_over;
-        if group == GroupId::META && rests && (it.voters.len().is_multiple_of(2) || it.voters.len() > META_VOTERS_MAX) {
+        let is_even = it.voters.len().is_multiple_of(2) && !hand_over;
+        let is_too_large = it.voters.len() > META_VOTERS_MAX + usize::from(hand_over);
+        if group == GroupId::META && it.outgoing.is_empty() && (is_even || is_too_large) {
             return Err(format!("__meta rests with {} voters: {it:?}", it.voters.len()));
         }
         Ok(())

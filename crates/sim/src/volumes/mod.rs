@@ -158,13 +158,13 @@ impl World {
         self.stats.fault(fault);
     }
 
-    /// A stopped node may find an older copy of an image at its next start, if two other replicas vote on machines that exist.
+    /// A stopped node may find an older copy of an image at its next start, if two other replicas vote, stay, and have machines.
     pub fn put_back_old_image(&mut self, node: NodeIx) {
         let Some((group, copy)) = self.nodes[node].images.old_copy.take() else { return };
         let exists = |id| self.nodes.iter().any(|it| it.id() == id && !it.retired);
         let record = self.checks.commands.last().and_then(|state| state.partitions.get(&group));
-        let is_spare =
-            record.is_some_and(|it| it.replicas.iter().filter(|it| it.voter && exists(it.node)).count() >= 3);
+        let is_spare = record
+            .is_some_and(|it| it.replicas.iter().filter(|it| it.voter && !it.retired && exists(it.node)).count() >= 3);
         let present = self.nodes[node].images.all.get_mut(&group).filter(|image| image.exists() && copy.exists());
         if let Some(image) = present.filter(|_| is_spare && self.finale.began.is_none()) {
             *image = copy;

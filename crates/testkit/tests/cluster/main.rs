@@ -50,6 +50,7 @@ mod saturated;
 mod schema_registry;
 mod settings;
 mod shaken;
+mod share_fairness;
 mod single_node;
 mod stock_clients;
 mod stuck_disk;

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use backup::Writer;
+use base::simulation::{Plant, planted};
 use base::{ErrorCode, GroupId};
 use engine::{Reply, Request};
 use stream::export::{Export, Fetched};
@@ -146,7 +147,11 @@ impl Backups {
 
     async fn end_of_lost_object(&self, group: GroupId, offset: i64) -> Result<Option<i64>> {
         let is_tiered = self.context.metadata().topics_in_store().any(|topic| topic.partitions.contains(&group));
-        if is_tiered { self.tiers.end_of_loss(group, offset).await } else { Ok(None) }
+        if is_tiered && !planted(Plant::BackupEndsAtLostObject) {
+            self.tiers.end_of_loss(group, offset).await
+        } else {
+            Ok(None)
+        }
     }
 
     /// The offset after the damaged records that a read at `offset` has met, as the leader knows it.

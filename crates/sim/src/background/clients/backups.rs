@@ -14,7 +14,7 @@ use ports::{
 use super::{Client, images, volumes, writers};
 use crate::background::outside::{LastBackup, Shared};
 use crate::background::twins::{SparseFile, sealed};
-use crate::check::background::backups::EQUAL;
+use crate::check::background::backups::{EQUAL, SAVES_THE_REST};
 use crate::check::background::images::KEPT;
 use crate::check::background::{Backups, tables, tiers};
 
@@ -55,6 +55,25 @@ pub async fn run(client: Client) {
         operator.client.pause(500, 1_000).await;
     }
     operator.client.with(|outside| outside.awaited.remove(POSSIBLE));
+}
+
+/// Tries until the store has one more backup. That may be incomplete, so its caller may get an error.
+pub(super) async fn save_what_is_left(client: &Client) {
+    let operator = Operator { client: Client(client.0.clone()), restores: 0, has_lost_blocks: false };
+    let backups = || client.with(|outside| outside.store.names_in("backups").len());
+    let options =
+        BackupOptions { full: true, without_volumes: true, unencrypted_secrets: true, keep: None, keep_for_ms: None };
+    let before = backups();
+    while backups() == before {
+        if client.state().backups.job.is_none() {
+            client.lock().store.age_locks();
+        }
+        let outcome = operator.call(BackupAction::Create(options.clone())).await;
+        client
+            .with(|outside| outside.awaited.insert(SAVES_THE_REST, format!("no backup is made: {:?}", outcome.err())));
+        client.pause(500, 1_000).await;
+    }
+    client.with(|outside| outside.awaited.remove(SAVES_THE_REST));
 }
 
 struct Operator {

@@ -1,13 +1,15 @@
 //! Others fill and free the disks of hosts, and an operator lives with it. Once all other users are done, the operator checks what
 //! replicated volumes do on such hosts.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use base::{GroupId, Millis, NodeId};
-use compute::{Disks, VmOptions, VmPhase, VmSpec, VolumeChange, VolumeGrant, VolumeMount};
+use compute::{Disks, VmOptions, VmPhase, VmSpec, VolumeChange, VolumeGrant, VolumeMount, VolumeRecord};
 use engine::{Reply, Request, Target};
 use futures::FutureExt;
 use futures::channel::oneshot;
 use futures::future::{Either, join_all, select};
-use metadata::{Command, Metadata, PartitionRecord};
+use metadata::{Command, Metadata, MoveChange, PartitionRecord};
 use ports::Core;
 use rpc::Clock;
 use volume::Trouble;
@@ -19,7 +21,9 @@ use super::{Client, running_members};
 use crate::Workload;
 use crate::background::process::ProcessHandle;
 use crate::background::twins::Room;
-use crate::check::background::volumes::{CLEANABLE, FAILED_ONES_STAY, ROOM, SOUND_ONES_STAY, WRITTEN_OUT};
+use crate::check::background::volumes::{
+    CLEANABLE, FAILED_ONES_STAY, ROOM, SOUND_ONES_STAY, STAYS_PUT, TOGETHER, WRITTEN_OUT,
+};
 use crate::time::{Nanos, ms};
 
 const NAME: &str = "crowded";
@@ -42,9 +46,7 @@ pub async fn run(client: Client) {
         }
         fill(&client, filled, Room::Plenty);
     }
-    while !client.with(|outside| outside.closing && outside.unfinished.iter().eq([&Workload::Crowding])) {
-        client.pause(100, 100).await;
-    }
+    client.await_all_but(&[Workload::Crowding]).await;
     let nodes = client.with(|outside| running_members(outside));
     // A node that has stopped for good is still a member, and keeps its replicas.
     if nodes.len() < 2 || nodes.len() < client.state().nodes.len() {
@@ -54,6 +56,8 @@ pub async fn run(client: Client) {
     operator.avoid_a_full_node().await;
     let replicas = operator.nodes.len().min(3);
     let group = operator.create(replicas).await;
+    // Later, the volume has more data than a simulated segment takes in one entry.
+    operator.take_a_snapshot(group).await;
     operator.clean_up_on_full_hosts(group).await;
     operator.clean_up_beside_a_roomy_leader(group).await;
     if operator.nodes.len() > replicas {
@@ -62,7 +66,10 @@ pub async fn run(client: Client) {
     if replicas == 3 {
         operator.reduce_beside_a_full_replica(group).await;
     }
+    operator.start_vm().await;
+    operator.move_a_stalled_guest(group).await;
     operator.shut_down_together(group).await;
+    operator.delete_vm().await;
     operator.unmount_all(group).await;
     operator.delete().await;
     client.count("volumes on full hosts judged");
@@ -218,6 +225,58 @@ impl Operator<'_> {
         record(&self.client.state(), group)
     }
 
+    async fn take_a_snapshot(&self, group: GroupId) {
+        let client = self.client;
+        let nodes = |group| BTreeSet::from_iter(record(&client.state(), group).nodes());
+        let change = |change| Command::ChangeVolume { name: NAME.into(), change };
+        let before = BTreeSet::from_iter(self.at_rest(group).await.nodes());
+        self.change_until(change(VolumeChange::Snapshot(NAME.into())), |volume| !volume.snapshots.is_empty()).await;
+        let snapshot = nodes(client.state().volumes[NAME].snapshots[0].group.expect("the volume is replicated"));
+        let is_together = snapshot == before || snapshot == nodes(group);
+        let verdict =
+            is_together.then_some(()).ok_or(format!("the volume is on {before:?}, and its snapshot on {snapshot:?}"));
+        client.with(|outside| outside.check(TOGETHER, verdict));
+        self.change_until(change(VolumeChange::DeleteSnapshot(NAME.into())), |volume| volume.snapshots.is_empty())
+            .await;
+    }
+
+    /// Repeats a command whenever the volume has no task, until that has left it as wanted.
+    async fn change_until(&self, command: Command, is_done: impl Fn(&VolumeRecord) -> bool) {
+        loop {
+            let busy =
+                |state: &Metadata| state.volumes[NAME].task.as_ref().map(|task| format!("{task:?} does not end"));
+            self.client.eventually(TOGETHER, |outside| busy(&outside.state)).await;
+            if is_done(&self.client.state().volumes[NAME]) {
+                return;
+            }
+            self.client.command(command.clone()).await;
+            self.client.pause(20, 50).await;
+        }
+    }
+
+    /// All nodes but that of the volume's first replica are full, so no replica can move away either.
+    async fn move_a_stalled_guest(&mut self, group: GroupId) {
+        let client = self.client;
+        let holders = self.at_rest(group).await.nodes();
+        let others = Vec::from_iter(self.nodes.iter().copied().filter(|node| *node != holders[0]));
+        fill(client, others.clone(), Room::None);
+        select(self.write(group, false).boxed(), client.pause(1_000, 1_000).boxed()).await;
+        client.pause(1_000, 1_000).await;
+        let state = client.state();
+        let is_stalled = |state: &Metadata| holders[1..].iter().all(|node| state.is_replica_full(group, *node));
+        if let Some(vm) = state.vm(NAME).filter(|_| is_stalled(&state))
+            && let Some(&to) = self.nodes.iter().find(|node| !vm.is_on(**node))
+        {
+            client.command(Command::MoveVm { guest: vm.start_id(), change: MoveChange::Begin { to } }).await;
+            let after = client.state();
+            let begun = after.vm(NAME).and_then(|vm| vm.last_migration()).filter(|_| is_stalled(&after));
+            let verdict = begun.map_or(Ok(()), |it| Err(format!("{it:?} begins while {holders:?} wait for space")));
+            client.with(|outside| outside.check(STAYS_PUT, verdict));
+            client.count("moves of stalled guests refused");
+        }
+        self.free(others).await;
+    }
+
     async fn leave_a_full_node(&mut self, group: GroupId) {
         let holders = self.at_rest(group).await.nodes();
         let full = holders[self.client.below(holders.len() as u64) as usize];
@@ -260,16 +319,21 @@ impl Operator<'_> {
         matches!(status, Ok(Reply::Status(status)) if status.volumes().any(is_full))
     }
 
+    async fn start_vm(&self) {
+        let create = Command::CreateVm { name: NAME.into(), spec: spec(&self.client.state()) };
+        self.client.reach(|state| state.vm(NAME).is_none().then(|| create.clone())).await;
+        self.await_vm().await;
+    }
+
+    async fn await_vm(&self) {
+        let stopped = |state: &Metadata| host(state).is_none().then(|| "its VM does not run".into());
+        self.client.eventually(WRITTEN_OUT, |outside| stopped(&outside.state)).await;
+    }
+
     /// All processes go through their shutdown, but stay. A majority of the replicas must not have ended it before the guest.
     async fn shut_down_together(&self, group: GroupId) {
         let client = self.client;
-        let create = Command::CreateVm { name: NAME.into(), spec: spec(&client.state()) };
-        client.reach(|state| state.vm(NAME).is_none().then(|| create.clone())).await;
-        let host =
-            |state: &Metadata| state.vm(NAME).filter(|vm| vm.phase == VmPhase::Running)?.assignment.map(|it| it.node);
-        client
-            .eventually(WRITTEN_OUT, |outside| host(&outside.state).is_none().then(|| "its VM does not run".into()))
-            .await;
+        self.await_vm().await;
         // All nodes learn of it.
         client.pause(500, 500).await;
         let host = host(&client.state());
@@ -283,7 +347,7 @@ impl Operator<'_> {
             let _ = end.await;
             (node, client.lock().now)
         };
-        let ends = std::collections::BTreeMap::from_iter(join_all(self.nodes.iter().copied().map(stop)).await);
+        let ends = BTreeMap::from_iter(join_all(self.nodes.iter().copied().map(stop)).await);
         // The processes stay, so a replica may have moved away from one during its shutdown.
         let later = record(&client.state(), group).nodes();
         let is_early = |node: &&NodeId| later.contains(node) && host.is_some_and(|it| ends[*node] + SLACK < ends[&it]);
@@ -291,6 +355,10 @@ impl Operator<'_> {
             .then_some(())
             .ok_or(format!("{holders:?} serve {host:?}: {ends:?}"));
         client.with(|outside| outside.check(WRITTEN_OUT, verdict));
+    }
+
+    async fn delete_vm(&self) {
+        let client = self.client;
         let delete = Command::DeleteVm { name: NAME.into() };
         client
             .reach(|state| {
@@ -301,6 +369,10 @@ impl Operator<'_> {
             .eventually(WRITTEN_OUT, |outside| outside.state.vm(NAME).map(|vm| format!("{vm:?} is not deleted")))
             .await;
     }
+}
+
+fn host(state: &Metadata) -> Option<NodeId> {
+    state.vm(NAME).filter(|vm| vm.phase == VmPhase::Running)?.assignment.map(|it| it.node)
 }
 
 fn spec(state: &Metadata) -> VmSpec {

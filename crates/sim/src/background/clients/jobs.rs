@@ -6,7 +6,7 @@ use metadata::{Command, JobChange, RunRequest, RunSelection};
 
 use super::Client;
 use crate::background::twins::programs::POISON;
-use crate::check::background::jobs::{ONCE, RUNS_END, TICK_MS, TICKS};
+use crate::check::background::jobs::{NAMED, ONCE, RUNS_END, TICK_MS, TICKS};
 
 const TOPICS: [&str; 3] = ["inputs", "results", "failures"];
 
@@ -73,6 +73,23 @@ pub async fn run(client: Client) {
         }
         delete(&client, name).await;
     }
+    if client.chance(20) {
+        replace_every_run(&client).await;
+    }
+}
+
+/// Asks for runs faster than they end.
+async fn replace_every_run(client: &Client) {
+    let name = "hurried";
+    create(client, name, JobSpec { overlap: Some(Overlap::Replace), ..settings() }).await;
+    client.with(|outside| outside.awaited.insert(NAMED, format!("no run of {name} ends, and all is well")));
+    while !client.has_alert("job_failed", name) {
+        client.command(command(name, JobChange::Run(RunRequest::default()))).await;
+        client.pause(200, 300).await;
+    }
+    client.with(|outside| outside.awaited.remove(NAMED));
+    client.count("replaced runs named");
+    delete(client, name).await;
 }
 
 pub async fn process_records(client: Client) {

@@ -168,6 +168,17 @@ impl Client {
         }
     }
 
+    fn has_alert(&self, kind: &str, subject: &str) -> bool {
+        self.state().alerts.keys().any(|key| key.kind == kind && key.subject == subject)
+    }
+
+    /// Waits until the faults are over, and all workloads but these have finished.
+    async fn await_all_but(&self, workloads: &[Workload]) {
+        while !self.with(|outside| outside.closing && outside.unfinished.iter().all(|it| workloads.contains(it))) {
+            self.pause(100, 100).await;
+        }
+    }
+
     /// Waits until `missing` finds nothing. If the run ends first, its last finding is a violation of `invariant`.
     async fn eventually(&self, invariant: &'static str, missing: impl Fn(&mut Outside) -> Option<String>) {
         while let Some(detail) = self.with(&missing) {

@@ -1,6 +1,6 @@
 //! The members of a share group. They accept, release, reject and renew records, and abandon some.
 
-use base::{GroupId, TopicId};
+use base::{ClusterVersion, GroupId, TopicId};
 use coordinator::GroupsReply;
 use coordinator::share::{
     Acknowledgement, DEAD_LETTER_TOPIC, Exchange, Exchanged, Offer, ShareCall, ShareHeartbeat, SharePartition,
@@ -12,7 +12,7 @@ use metadata::{Command, CoordinatorKind};
 use workers::ports::Node;
 
 use super::Client;
-use crate::check::background::queue::{DRAINED, Delivery, LOCK_MS};
+use crate::check::background::queue::{DRAINED, Delivery, LOCK_MS, NAMED};
 
 const GROUP: &str = "workers";
 const TOPIC: &str = "tasks";
@@ -37,7 +37,37 @@ pub async fn run(client: Client) {
         .await;
     let coordinator = client.state().coordinator(KIND, GROUP).expect("it was just created");
     let members = ["a", "b", "c"].map(|id| Member { client: &client, id, coordinator }.work());
-    select(Box::pin(join(write(&client), drain(&client, coordinator))), join_all(members)).await;
+    let user = async {
+        join(write(&client), drain(&client, coordinator)).await;
+        if client.state().cluster_version >= ClusterVersion::V6 && client.chance(30) {
+            delete_before_delivery(&client).await;
+        }
+    };
+    select(Box::pin(user), join_all(members)).await;
+}
+
+/// Writes records, and deletes them before any member has seen them.
+async fn delete_before_delivery(client: &Client) {
+    let group = client.state().topics[TOPIC].partitions[0];
+    client.with(|outside| outside.awaited.insert(NAMED, "no records can be written and deleted".into()));
+    let end = loop {
+        if let Some(offset) = client.append(TOPIC, vec![String::new(); 3]).await
+            && client.ask(group, Request::DeleteRecords { group, offset }).await.is_some()
+        {
+            break offset;
+        }
+        client.pause(50, 200).await;
+    };
+    client.with(|outside| {
+        outside.queue.start = end;
+        outside.queue.end = end;
+        outside.awaited.insert(NAMED, format!("the records before offset {end} are gone, and all is well"));
+    });
+    while !client.has_alert("queue_missed_records", GROUP) {
+        client.pause(50, 100).await;
+    }
+    client.with(|outside| outside.awaited.remove(NAMED));
+    client.count("missed records named");
 }
 
 async fn write(client: &Client) {
@@ -128,7 +158,7 @@ impl Member<'_> {
         vec![Offer {
             partition: PARTITION,
             topic: TOPIC.into(),
-            log_start: 0,
+            log_start: self.client.with(|outside| outside.queue.start),
             end: self.client.with(|outside| outside.queue.end),
             initial: 0,
         }]

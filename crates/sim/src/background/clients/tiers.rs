@@ -3,11 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use base::{ClusterId, ClusterVersion, ErrorCode, GroupId, Millis};
+use base::{ClusterId, ClusterVersion, ErrorCode, GroupId, Millis, Wall};
 use engine::{Acks, Produce, Reply, Request};
 use futures::future::join4;
-use metadata::Command;
 use metadata::tiers::{TierChange, TierStore};
+use metadata::{Command, CommandEnvelope, Metadata};
 use ports::{Hosts, ProbeTierStore};
 use rpc::Clock;
 use stream::tier::{ObjectName, Piece, Tier, TierRequest};
@@ -16,12 +16,14 @@ use stream::{BatchHeader, Seek};
 use workers::tier_folder;
 
 use super::Client;
+use crate::Workload;
 use crate::background::outside::Outside;
-use crate::check::background::tiers::{NAMED, NO_ORPHANS, OWN_OBJECTS, READABLE, RETENTION_BYTES, TOPIC};
+use crate::check::background::tiers::{NAMED, NO_ORPHANS, OWN_OBJECTS, READABLE, REPLACEABLE, RETENTION_BYTES, TOPIC};
 use crate::records::{self, Producer};
 
 pub async fn run(client: Client, cluster: ClusterId) {
     let client = &client;
+    let notes_use = client.state().cluster_version >= ClusterVersion::V6;
     set_up_store(client).await;
     let cut_off = client.some_member().filter(|_| client.fault("nodes without the store", 300));
     client.with(|outside| cut_off.map(|node| outside.host(node).lacks_store = true));
@@ -32,6 +34,9 @@ pub async fn run(client: Client, cluster: ClusterId) {
     client.with(|outside| outside.store.insert(format!("{foreign}/{}", ObjectName::default()), Vec::new()));
     client.with(|outside| outside.tiered.insert(group, Default::default()));
     switch(client, true).await;
+    if notes_use {
+        client.with(|outside| outside.check(REPLACEABLE, takes_another_store(&outside.state)));
+    }
     let read = async {
         while !client.is_closing() {
             compare(client, group).await;
@@ -48,6 +53,9 @@ pub async fn run(client: Client, cluster: ClusterId) {
     client.with(|outside| outside.awaited.remove(READABLE));
     if client.chance(30) {
         meet_the_original(client, group, &folder).await;
+    }
+    if client.chance(20) {
+        back_up_without_an_object(client, group, &folder).await;
     }
     if client.chance(50) {
         client.with(|outside| outside.tiered.entry(group).or_default().asked = i64::MAX);
@@ -77,6 +85,29 @@ async fn set_up_store(client: &Client) {
                 .await;
         }
     }
+}
+
+/// Tries the command on a copy of the tables, because the run has only one store.
+fn takes_another_store(state: &Metadata) -> Result<(), String> {
+    let old = state.tiers.store.clone().expect("it was set up");
+    let new = TierStore { id: !old.id, ..old };
+    let configure = Command::ChangeTiers { change: TierChange::Configure(Box::new(new.clone())) };
+    let mut tables = state.clone();
+    let result = tables.apply(state.applied + 1, &CommandEnvelope::new(None, Wall(0), configure));
+    (tables.tiers.store == Some(new)).then_some(()).ok_or(format!("nothing is uploaded, and the answer is {result:?}"))
+}
+
+/// The store loses the only copy of some records. No other workload could be judged after that, so they end first.
+async fn back_up_without_an_object(client: &Client, group: GroupId, folder: &str) {
+    client.await_all_but(&[Workload::Tiers, Workload::Crowding]).await;
+    let offloaded = client.with(|outside| {
+        let log = outside.tiered.get(&group)?;
+        log.list.pieces.iter().rfind(|piece| log.start < piece.next && piece.next <= log.local_start).copied()
+    });
+    let Some(piece) = offloaded else { return };
+    client.lock().store.remove(&format!("{folder}/{}", piece.object));
+    super::backups::save_what_is_left(client).await;
+    client.count("backups without a lost object");
 }
 
 async fn switch(client: &Client, is_on: bool) {

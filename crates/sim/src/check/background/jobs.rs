@@ -8,6 +8,7 @@ pub const TICKS: &str = "each tick starts exactly one run";
 pub const CURRENT: &str = "only an attempt that still has its VM succeeds";
 pub const RUNS_END: &str = "every run ends";
 pub const ONCE: &str = "each record of a job has exactly one result";
+pub const NAMED: &str = "an alert names a job whose runs are all replaced";
 
 /// The interval of the simulated schedule.
 pub const TICK_MS: i64 = 3_000;

@@ -7,6 +7,7 @@ use crate::time::{Nanos, ms};
 pub const FINAL: &str = "an acknowledged record is not delivered again";
 pub const EXCLUSIVE: &str = "a locked record is delivered to nobody else";
 pub const DRAINED: &str = "every record of a queue is finished";
+pub const NAMED: &str = "an alert names the records that a queue has missed";
 
 pub const LOCK_MS: u64 = 2_000;
 
@@ -21,6 +22,8 @@ pub struct Delivery {
 
 #[derive(Default)]
 pub struct Queue {
+    /// The records before this offset are deleted.
+    pub start: i64,
     /// The offset after the last record that was written.
     pub end: i64,
     /// The records on which their member has not sent a verdict yet.

@@ -13,6 +13,7 @@ pub const NO_ORPHANS: &str = "the store ends up with only the listed objects";
 pub const OWN_OBJECTS: &str = "a cluster deletes only its own objects";
 pub const LAST_COPY: &str = "local records go only while the store has them";
 pub const NAMED: &str = "an alert names what is wrong with a store";
+pub const REPLACEABLE: &str = "a store without objects can be replaced";
 pub const TOPIC: &str = "tiered";
 pub const RETENTION_BYTES: usize = 60_000;
 

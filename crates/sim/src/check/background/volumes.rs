@@ -18,6 +18,8 @@ pub const ROOM: &str = "replicas of volumes lie where there is room";
 pub const SOUND_ONES_STAY: &str = "a sound replica goes only after those that are not";
 pub const FAILED_ONES_STAY: &str = "a failed replica goes only while another one has the volume";
 pub const CLEANABLE: &str = "a new guest can write a little to a volume that has filled its hosts";
+pub const TOGETHER: &str = "a snapshot lies on the nodes of its volume";
+pub const STAYS_PUT: &str = "a guest does not move while its writes wait";
 pub const WRITTEN_OUT: &str = "replicas outlast the guests that shut down with them";
 
 pub type Verdict<T = ()> = Result<T, (&'static str, String)>;

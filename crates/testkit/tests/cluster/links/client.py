@@ -80,6 +80,18 @@ def share(group, topic, count):
         seen |= {(it.partition(), it.offset()) for it in consumer.poll(1) if not it.error()}
 
 
+def accept(group, topic, count):
+    """Commits after every poll, and prints the partition of each record."""
+    with ShareConsumer(settings | {"group.id": group, "max.poll.records": 10}) as consumer:
+        consumer.subscribe([topic])
+        left = int(count)
+        while left > 0:
+            for message in consumer.poll(1):
+                print(message.partition())
+                left -= 1
+            assert not any(consumer.commit_sync().values())
+
+
 def reject(group, topic, count):
     with ShareConsumer(settings | {"group.id": group, "share.acknowledgement.mode": "explicit"}) as consumer:
         consumer.subscribe([topic])
