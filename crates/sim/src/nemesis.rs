@@ -580,6 +580,7 @@ impl World {
             self.set_busy(node);
             let it = &mut self.nodes[node];
             (it.host.exits, it.host.failures) = (0, 0);
+            it.images.mend();
             if it.frozen {
                 it.frozen_until = self.queue.now;
                 self.queue.after(0, Ev::Resume { node });

@@ -7,8 +7,9 @@ use sim::{Fault, Mistake, SimConfig, commit, replay_command, run};
 const RUNS_MAX: usize = 100;
 
 /// Each search begins at a seed that has shown the mistake before.
-const FAULTS_OF_0_4: [(Plant, u64); 18] = [
+const FAULTS_OF_0_4: [(Plant, u64); 24] = [
     (Plant::AilingReplicaKept, 7),
+    (Plant::BackupEndsAtLostObject, 1),
     (Plant::ClustersShareProducerIds, 2),
     (Plant::DrainTakesSilenceAsFinal, 1051),
     (Plant::FailedReplicaRetiredUnseen, 7),
@@ -20,12 +21,17 @@ const FAULTS_OF_0_4: [(Plant, u64); 18] = [
     (Plant::MissingIndexNotRebuilt, 33),
     (Plant::OutdatedImageOpened, 144),
     (Plant::PlacementIgnoresConditions, 7),
+    (Plant::ReplacedRunsUnnamed, 1),
     (Plant::ReplicasLeaveBeforeGuests, 7),
     (Plant::ReserveNeverLent, 7),
+    (Plant::ShareMissesInSilence, 1),
+    (Plant::SnapshotPlacedApart, 1),
     (Plant::SpareRetiredUnseen, 7),
+    (Plant::StalledGuestMoved, 1),
     (Plant::SurvivorWaitsForRemoved, 137),
     (Plant::TierOffloadsUnseen, 3),
     (Plant::TierTakesNewerForOrphans, 30),
+    (Plant::UnusedStoreKept, 1),
 ];
 
 /// Whether a run has the workloads, faults and nodes with which the mistake is usually hunted. Other runs rarely show it.

@@ -38,6 +38,11 @@ impl Images {
         copy.zip(self.all.get(&group)).is_some_and(|((_, copy), image)| image.synced_index() > copy.synced_index())
     }
 
+    pub fn mend(&mut self) {
+        self.stuck_until = 0;
+        self.full_until = 0;
+    }
+
     /// The operations under way stop halfway.
     pub fn lose_process(&mut self, loses_power: bool, random: &mut SplitMix64) {
         for ((group, _), (op, _)) in

@@ -53,6 +53,7 @@ pub async fn run(client: Client) {
         return;
     }
     let mut operator = Operator { client: &client, nodes, writers: 0 };
+    operator.free(operator.nodes.clone()).await;
     operator.avoid_a_full_node().await;
     let replicas = operator.nodes.len().min(3);
     let group = operator.create(replicas).await;
