@@ -269,8 +269,13 @@ impl World {
             return !background.has_workers;
         }
         if self.queue.now > *background.finish_by.get_or_insert(self.queue.now + FINISH) {
+            // A new schedule waits for clocks that agree, and an alert asks the operator to set them.
+            if self.set_disputed_clocks(&[]) {
+                self.background.finish_by = None;
+                return false;
+            }
             let (awaited, unfinished) =
-                background.outside.with(|it| (it.awaited.pop_first(), take(&mut it.unfinished)));
+                self.background.outside.with(|it| (it.awaited.pop_first(), take(&mut it.unfinished)));
             let (invariant, detail) = awaited.unwrap_or(("background work finishes", "a client hangs".to_owned()));
             self.fail(invariant, format!("{detail}; unfinished: {}", unfinished.iter().format(", ")));
         }
