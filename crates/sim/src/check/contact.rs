@@ -149,6 +149,8 @@ impl Contact {
     /// How a process that runs is connected: whether nothing reaches it, and whether nothing at all is wrong with it.
     pub fn looks(&mut self, node: NodeIx, now: Nanos, deaf: bool, calm: bool) {
         let ran = self.ran(node, now);
+        // A write stays stuck when the faults stop.
+        let calm = calm && self.stuck_writes(node, now).next().is_none();
         let it = self.nodes.entry(node).or_default();
         it.handovers *= u32::from(it.deaf_since.is_some());
         it.deaf_since = deaf.then(|| it.deaf_since.unwrap_or(ran));
