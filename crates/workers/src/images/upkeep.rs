@@ -96,7 +96,7 @@ mod tests {
     use std::pin::pin;
 
     use async_trait::async_trait;
-    use base::{ClusterId, NodeId, Wall};
+    use base::{ClusterId, ClusterVersion, NodeId, Wall};
     use compute::ImageRef;
     use engine::{Reply, Request};
     use futures::FutureExt;
@@ -150,7 +150,9 @@ mod tests {
     /// Runs one collection, and returns the files that it leaves. The next write also commits the entries in `uncommitted`.
     fn collect(files: BTreeMap<String, u64>, mut uncommitted: Vec<Command>) -> BTreeMap<String, u64> {
         let node = TestNode::new();
-        node.change(|state| state.metadata = Metadata::bootstrap(ClusterId([1; 16]), wire::Member::default(), Wall(0)));
+        let mut metadata = Metadata::bootstrap(ClusterId([1; 16]), wire::Member::default(), Wall(0));
+        metadata.cluster_version = ClusterVersion::V6;
+        node.change(|state| state.metadata = metadata);
         let images = Images {
             context: node.context(),
             services: Services::new(node.context()),
