@@ -313,6 +313,7 @@ fn a_move_stalls_by_its_size_and_the_rate() {
         born: Vec::new(),
         replicas: Vec::new(),
         epoch_base: 0,
+        revival: None,
         coordinates: None,
         assignment: Some(Assignment {
             nodes: begun.to.clone(),

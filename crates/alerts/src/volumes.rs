@@ -167,6 +167,9 @@ fn remedy_for_stall<'a>(
         let node = metadata.member_name(sound);
         remedy += &format!("; if it stays stalled, `muster recover` on {node} keeps the replica that works");
     }
+    if states().all(|(_, state)| matches!(state, ReplicaState::Failing(Trouble::Failed(_)))) {
+        remedy += "; no node finds its files: mount the disk with `volumes`, and restart the node. Files from a time without that disk lie beneath the mount point";
+    }
     remedy
 }
 
@@ -215,6 +218,7 @@ mod tests {
             born: Vec::new(),
             replicas: [3, 2, 1].map(voter).into(),
             epoch_base: 0,
+            revival: None,
             coordinates: None,
             assignment: None,
         };

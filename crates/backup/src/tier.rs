@@ -36,7 +36,8 @@ async fn config(store: &Store) -> Result<Option<Config>> {
 
 async fn config_with(store: &Store, id: u64) -> Result<Config> {
     let reason = format!(
-        "it lacks the file {CONFIG} that this cluster knows; all nodes must see the same bucket or mounted directory"
+        "it lacks the file {CONFIG} that this cluster knows; all nodes must see the same bucket or mounted directory, \
+         and if the file was deleted, `muster tier configure` with the present settings writes it again"
     );
     config(store).await?.filter(|config| config.id == id).ok_or_else(|| unfit(store, &reason))
 }
@@ -57,6 +58,30 @@ impl TierFiles {
         store.backend().make_private(&[TIERS_FOLDER]).await?;
         let json = serde_json::to_vec(&Config { format: FORMAT, id: new_id, encryption }).expect("it has only numbers");
         store.put(CONFIG, json).await.map(|()| new_id)
+    }
+
+    /// Whether the store has no file with an id, not even another store's.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn lacks_id_file(store: &Store) -> Result<bool> {
+        Ok(store.get(CONFIG).await?.is_none())
+    }
+
+    /// Writes what [`TierFiles::id_file`] has once returned.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn put_id_file(store: &Store, text: String) -> Result<()> {
+        store.put(CONFIG, text.into_bytes()).await
+    }
+
+    /// The text of the file with the store's id and wrapped key. Without it, an encrypted store cannot be read.
+    ///
+    /// # Errors
+    /// As [`TierFiles::check`].
+    pub async fn id_file(&self) -> Result<String> {
+        Ok(serde_json::to_string(&config_with(&self.store, self.id).await?).expect("it was read from JSON"))
     }
 
     /// # Errors
@@ -95,7 +120,12 @@ impl TierFiles {
     /// It is `None` for bytes that are altered.
     #[must_use]
     pub fn unpack(&self, stored: &[u8], hash: u64) -> Option<Vec<u8>> {
-        (self.hash(stored) == hash).then(|| self.codec.unpack(stored))?
+        self.is_intact(stored, hash).then(|| self.codec.unpack(stored))?
+    }
+
+    #[must_use]
+    pub fn is_intact(&self, stored: &[u8], hash: u64) -> bool {
+        self.hash(stored) == hash
     }
 
     fn hash(&self, stored: &[u8]) -> u64 {

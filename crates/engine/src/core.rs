@@ -345,6 +345,7 @@ impl NodeCore {
                     marks.into_iter().for_each(mark);
                 }
             }
+            Action::Revive { group } => self.replicas.raft.revive(group, crate::limits::RECOVERY_TERMS_SKIPPED.into()),
             Action::Outlive { group, removed } => self.replicas.raft.outlive(group, removed),
             Action::Effect(effect) => self.effects.push(effect),
             Action::LookAtPartitions => self.partitions_due = true,

@@ -239,6 +239,13 @@ impl NodeCore {
         }
     }
 
+    fn revivable_term(&self, id: GroupId, group: &Group) -> Option<u64> {
+        let metadata = &self.replicas.metadata;
+        metadata.partitions.get(&id).filter(|partition| metadata.has_lost_majority(partition))?;
+        let is_whole = group.as_volume().is_none_or(|volume| volume.replica.can_go_on_alone());
+        self.replicas.raft.revivable_term(id).filter(|_| is_whole)
+    }
+
     fn group_view(&self, id: GroupId, group: &Group) -> GroupView {
         let raft = self.replicas.raft.status(id);
         let learner = group.membership.learners.contains(&group.replica);
@@ -268,6 +275,7 @@ impl NodeCore {
                 .and_then(|it| it.state.share_groups().filter(|_| group.active))
                 .map(|groups| BTreeMap::from_iter(groups.missed().map(|(name, missed)| (name.clone(), missed))))
                 .filter(|missed| !missed.is_empty()),
+            revivable_term: self.revivable_term(id, group),
             lost_in_wal: partition.and_then(|it| it.lost_in_wal.first().copied()),
             lost: partition.filter(|it| !it.lost.is_empty()).map(|it| it.lost.values().copied().collect()),
         }

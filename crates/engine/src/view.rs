@@ -80,6 +80,10 @@ pub(crate) enum Action {
         group: GroupId,
         removed: ReplicaId,
     },
+    /// An operator has given up all other replicas of the group.
+    Revive {
+        group: GroupId,
+    },
     Effect(Effect),
     /// Replicas here may have to be born, recovered or removed.
     LookAtPartitions,

@@ -98,6 +98,7 @@ fn status() -> NodeStatus {
         lost: None,
         lost_in_wal: None,
         missed_by_queues: None,
+        revivable_term: None,
         volume: None,
         bytes: None,
     };
@@ -321,7 +322,8 @@ fn partitions_since_version_5() {
         &coordinator::share::Progress { missed: Some(missed), ..progress },
     );
     let missed_by_queues = Some([("group".into(), missed)].into());
-    fixtures.value(V6, "group-view-with-missed", &GroupView { missed_by_queues, ..group });
+    fixtures.value(V6, "group-view-with-missed", &GroupView { missed_by_queues, ..group.clone() });
+    fixtures.value(V6, "group-view-revivable", &GroupView { revivable_term: Some(2), ..group });
     fixtures.finish();
 }
 

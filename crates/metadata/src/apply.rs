@@ -181,6 +181,7 @@ impl Metadata {
             }
             Command::ChangeSecrets { change } => self.change_secrets(context, change),
             Command::Balance { group, wanted } => self.balance(context, *group, wanted.as_ref()),
+            Command::ReviveGroup { group, survivor } => self.revive_group(context, *group, *survivor),
             Command::ReportNode { node, condition } => self.report_node(*node, condition),
             Command::ChangeTiers { change } => self.change_tiers(change),
             Command::ChangeLink { name, change } => self.change_link(context, name, change),

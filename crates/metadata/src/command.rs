@@ -608,6 +608,14 @@ pub enum Command {
         #[n(0)]
         change: crate::tiers::TierChange,
     },
+    /// Lets one voter of a group without a majority go on alone, and gives up all other replicas.
+    #[n(165)]
+    ReviveGroup {
+        #[n(0)]
+        group: GroupId,
+        #[n(1)]
+        survivor: ReplicaId,
+    },
     /// A node's condition has changed.
     #[n(164)]
     ReportNode {

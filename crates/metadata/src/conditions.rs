@@ -27,6 +27,9 @@ pub struct NodeCondition {
     /// Its replicas of volumes whose writes wait for space, with their sizes in MiB.
     #[n(3)]
     pub full_replicas: BTreeMap<GroupId, u64>,
+    /// The volumes whose new replicas have not fit, with the room in MiB that another attempt needs.
+    #[n(4)]
+    pub misfits: Option<BTreeMap<GroupId, u64>>,
 }
 
 /// What a replica asks of its node.
@@ -73,15 +76,18 @@ impl Metadata {
         !need.uses_store || self.conditions.get(&node).is_none_or(|condition| !condition.lacks_store)
     }
 
-    /// What a further replica of the group needs. Its size is known only if one of its replicas is full.
+    /// What a further replica of the group needs. Its size is known only if one of its replicas is full, or has not fit.
     #[must_use]
     pub fn need_of(&self, partition: &PartitionRecord) -> Need {
         if self.conditions.is_empty() {
             return Need::default();
         }
         let sizes = partition.replicas.iter().filter_map(|replica| self.full_size(partition.group, replica.node));
+        let conditions = partition.group.is_volume().then(|| self.conditions.values()).into_iter().flatten();
+        let sizes =
+            sizes.chain(conditions.filter_map(|condition| condition.misfits.as_ref()?.get(&partition.group).copied()));
         let is_tiered = self.topics.get(&partition.topic).is_some_and(crate::TopicRecord::is_tiered);
-        Need { mib: sizes.max().unwrap_or(0), uses_store: is_tiered }
+        Need { mib: sizes.max().unwrap_or(0), uses_store: is_tiered && !planted(Plant::PlannersIgnoreStore) }
     }
 
     #[must_use]

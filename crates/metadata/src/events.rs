@@ -48,6 +48,10 @@ pub const EVENTS: &[(&str, &str)] = &[
     ("node.removing", "`muster node remove`: an operator declared the node dead"),
     ("node.updated", "a node started with another name, address, label or version, or with other resources"),
     ("partition.assigned", "an operator started or cancelled a reassignment of a partition"),
+    (
+        "partition.revived",
+        "`muster node remove --allow-data-loss`: a partition or volume goes on from the replica on this node",
+    ),
     ("replica.damaged", "a node cannot read some records on its disk: its replica is built anew from the others"),
     ("topic.grown", "a topic got more partitions"),
     ("topic.configured", "settings of a topic were changed"),

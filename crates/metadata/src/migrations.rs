@@ -77,16 +77,9 @@ impl Metadata {
         if vm.is_moving() {
             return Err(MoveObstacle::Passing("it is moving already".into()));
         }
-        // QEMU halts a guest only after its writes have ended, and it would stay halted until then.
         let is_silent = |node| hosts.iter().any(|host| host.node == node && !host.reachable);
-        if let Some(volume) =
-            self.volumes_of(vm).find(|it| it.group().is_some_and(|group| self.is_stalled(group, is_silent)))
-            && !planted(Plant::StalledGuestMoved)
-        {
-            return Err(MoveObstacle::Passing(format!(
-                "volume {} is stalled: its nodes lack space, or do not answer",
-                volume.name
-            )));
+        if let Some(reason) = self.stall_of_volumes(vm, is_silent) {
+            return Err(MoveObstacle::Passing(reason));
         }
         let target = self.choose_target(vm, wanted, hosts).map_err(MoveObstacle::Lasting)?;
         for volume in self.volumes_of(vm) {
@@ -105,6 +98,13 @@ impl Metadata {
             }
         }
         Ok(target)
+    }
+
+    /// Says which volume makes the guest's writes wait. QEMU would halt such a guest for a move, and keep it halted until they end.
+    pub fn stall_of_volumes(&self, vm: &VmRecord, is_silent: impl Fn(NodeId) -> bool) -> Option<String> {
+        let is_stalled = |group| self.is_stalled(group, &is_silent) && !planted(Plant::StalledGuestMoved);
+        let volume = self.volumes_of(vm).find(|volume| volume.group().is_some_and(is_stalled))?;
+        Some(format!("volume {} is stalled: its nodes lack space, or do not answer", volume.name))
     }
 
     fn choose_target(&self, vm: &VmRecord, wanted: Option<NodeId>, hosts: &[Host]) -> Result<NodeId, String> {

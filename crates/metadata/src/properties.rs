@@ -16,6 +16,7 @@ use self::SideEffect::{CreatesPartitions, Erases, GrantsAccess, KeysOnly};
 use crate::cluster_settings::SINCE_VERSION_5;
 use crate::links::{LinkChange, LinkStep};
 use crate::schemas::Change as SchemaChange;
+use crate::tiers::TierChange;
 use crate::{
     AccessChange, AlertChange, AppChange, AuthorityChange, BackupChange, BackupOutcome, BeamChange, Command,
     CommandResult, ImageChange, JobChange, RestorePart, SecretChange, SsoChange, UserChange, WebhookChange,
@@ -407,9 +408,11 @@ impl Command {
             },
 
             Command::ChangeLink { change, .. } => link_properties(change),
-            Command::ReportNode { .. } | Command::ChangeTiers { change: crate::tiers::TierChange::Use(_) } => {
-                row(ClusterVersion::V6, BOUNDED, Accept, &[])
-            }
+            Command::ReportNode { .. }
+            | Command::ReviveGroup { .. }
+            | Command::ChangeTiers {
+                change: TierChange::Use(_) | TierChange::KeepIdFile(..) | TierChange::NoteNewer(_),
+            } => row(ClusterVersion::V6, BOUNDED, Accept, &[]),
             Command::Balance { .. } | Command::ChangeTiers { .. } => row(ClusterVersion::V5, BOUNDED, Accept, &[]),
 
             // Schemas, alerts, webhooks and Erlang clusters.

@@ -96,8 +96,11 @@ impl Metadata {
         // No throttle is to hold up the new replicas.
         state.broker_settings.clear();
         state.conditions.clear();
+        let tiers = std::sync::Arc::make_mut(&mut state.tiers);
         // Partitions may have gone further than this state.
-        std::sync::Arc::make_mut(&mut state.tiers).is_unused = None;
+        tiers.is_unused = None;
+        // A recovered copy takes the place of its original.
+        tiers.newer_object = None;
         state.sessions.clear();
         // Published already, under the producer before this one.
         state.trim_outbox(survival.published);

@@ -198,6 +198,7 @@ mod tests {
             born: Vec::new(),
             replicas: nodes.into_iter().map(replica).collect(),
             epoch_base: 0,
+            revival: None,
             coordinates: None,
             assignment: None,
         }

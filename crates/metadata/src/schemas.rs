@@ -168,7 +168,7 @@ impl Store {
         }
     }
 
-    /// After a recovery or a failover, records may carry ids that this cluster never heard of. These must not get another meaning.
+    /// After a recovery, or beside a link's source, records may carry ids that this cluster never heard of. These must not get another meaning.
     pub(crate) fn skip_ids(&mut self) {
         self.last_id = (self.last_id + RECOVERY_IDS_SKIPPED as u32).min(NUMBER_MAX);
     }

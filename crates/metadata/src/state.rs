@@ -259,6 +259,9 @@ pub struct PartitionRecord {
     /// `None`: the planner places its replicas.
     #[n(7)]
     pub assignment: Option<Assignment>,
+    /// Since cluster version 6.
+    #[n(8)]
+    pub revival: Option<crate::Revival>,
 }
 
 /// One replica of a partition.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use base::simulation::{Plant, planted};
 use base::{ClusterVersion, ErrorCode, GroupId};
 use minicbor::{Decode, Encode};
+use stream::tier::ObjectName;
 use stream::topic::{self, CLEANUP_POLICY, Compaction, DELETE_ON_DISABLE, REMOTE_STORAGE};
 
 use crate::apply::{Applied, Context, Refusal, invalid, refuse};
@@ -33,6 +34,11 @@ pub struct TierStore {
 }
 
 impl TierStore {
+    #[must_use]
+    pub fn is_at_place_of(&self, other: &TierStore) -> bool {
+        (&self.location, &self.endpoint) == (&other.location, &other.endpoint)
+    }
+
     pub fn secrets(&self) -> impl Iterator<Item = &str> {
         self.keys_secret.iter().chain(&self.passphrase_secret).map(String::as_str)
     }
@@ -51,6 +57,22 @@ pub struct Tiers {
     /// It is `Some(true)` while no partition has listed an object in this store. Since cluster version 6.
     #[n(3)]
     pub is_unused: Option<bool>,
+    /// A copy of the store's file with its id and its wrapped key. Since cluster version 6.
+    #[n(4)]
+    pub id_file: Option<String>,
+    /// While this is set, the cluster runs on old copies of its data directories, and changes nothing in the store. Since cluster
+    /// version 6.
+    #[n(5)]
+    pub newer_object: Option<NewerObject>,
+}
+
+/// An object from a future that its partition has not had.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct NewerObject {
+    #[n(0)]
+    pub group: GroupId,
+    #[n(1)]
+    pub name: ObjectName,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -75,6 +97,12 @@ pub enum TierChange {
     /// A partition is about to list its first object in the store with this id. Since cluster version 6.
     #[n(5)]
     Use(#[n(0)] u64),
+    /// Sets [`Tiers::id_file`], if the store still has this id. Since cluster version 6.
+    #[n(6)]
+    KeepIdFile(#[n(0)] u64, #[n(1)] String),
+    /// Sets [`Tiers::newer_object`]. Since cluster version 6.
+    #[n(7)]
+    NoteNewer(#[n(0)] Option<NewerObject>),
 }
 
 impl TopicRecord {
@@ -221,6 +249,8 @@ impl Metadata {
                     // After a recovery, partitions may have objects of which this state knows nothing.
                     tiers.is_unused =
                         (self.cluster_version >= ClusterVersion::V6 && self.recovery.is_none()).then_some(true);
+                    tiers.id_file = None;
+                    tiers.newer_object = None;
                 }
             }
             TierChange::Remove { force } => {
@@ -230,6 +260,11 @@ impl Metadata {
             }
             TierChange::Use(id) if tiers.store.as_ref().is_some_and(|store| store.id == *id) => tiers.is_unused = None,
             TierChange::Use(_) => return refuse(ErrorCode::Busy, "the store was replaced during an upload"),
+            TierChange::KeepIdFile(id, text) if tiers.store.as_ref().is_some_and(|store| store.id == *id) => {
+                tiers.id_file = Some(text.clone());
+            }
+            TierChange::KeepIdFile(..) => return refuse(ErrorCode::Busy, "the store was replaced"),
+            TierChange::NoteNewer(object) => tiers.newer_object = object.filter(|_| tiers.store.is_some()),
             TierChange::Emptied(topic, index) => tiers.disabled.retain(|name, at| (name, &*at) != (topic, index)),
             TierChange::Purged(groups) => {
                 groups.iter().for_each(|group| _ = tiers.deleted.entry(*group).and_modify(|it| *it = true))

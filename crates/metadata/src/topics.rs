@@ -382,6 +382,7 @@ impl Metadata {
             born: replicas.iter().map(|r| r.replica).collect(),
             replicas,
             epoch_base: 0,
+            revival: None,
             coordinates,
             assignment: None,
         };

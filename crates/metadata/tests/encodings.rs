@@ -253,9 +253,11 @@ fn commands() -> Vec<Command> {
             wanted: Some(metadata::moves::Move { from: vec![node], to: vec![NodeId(9)], bytes: 5 }),
         },
         Command::ChangeTiers { change: metadata::tiers::TierChange::Configure(Box::default()) },
+        Command::ReviveGroup { group, survivor: replica },
         Command::ReportNode {
             node,
             condition: metadata::NodeCondition {
+                misfits: Some([(GroupId(3), 4)].into()),
                 room_mib: Some(1),
                 lacks_store: true,
                 is_silent: true,
@@ -777,6 +779,7 @@ fn tiers() {
         keys_secret: Some("keys".into()),
         passphrase_secret: Some("passphrase".into()),
     };
+    let newer = metadata::tiers::NewerObject { group: GroupId(3), name: Default::default() };
     let changes = [
         TierChange::Configure(Box::new(store.clone())),
         TierChange::Remove { force: true },
@@ -784,15 +787,22 @@ fn tiers() {
         TierChange::Purged(vec![GroupId(3)]),
         TierChange::Forget(vec![GroupId(3)]),
         TierChange::Use(1),
+        TierChange::KeepIdFile(1, "{}".into()),
+        TierChange::NoteNewer(Some(newer)),
     ];
     fixtures.each(|change| Command::ChangeTiers { change: change.clone() }.since(), &changes);
     let tiers = Tiers {
         store: Some(store),
         disabled: [("topic".into(), 2)].into(),
         deleted: [(GroupId(3), true)].into(),
-        is_unused: None,
+        ..Tiers::default()
     };
     fixtures.value(ClusterVersion::V5, "state", &tiers);
     fixtures.value(V6, "state:unused", &Tiers { is_unused: Some(true), ..Tiers::default() });
+    fixtures.value(
+        V6,
+        "state:copy",
+        &Tiers { id_file: Some("{}".into()), newer_object: Some(newer), ..Tiers::default() },
+    );
     fixtures.finish();
 }

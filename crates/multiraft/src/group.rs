@@ -92,6 +92,8 @@ pub(crate) struct Group {
     pub(crate) membership: Membership,
     /// The crate was told that this voter is a learner (see [`crate::survivor`]).
     pub(crate) outlived: Option<ReplicaId>,
+    /// It goes on without all other members, until it has removed them.
+    pub(crate) is_revived: bool,
     /// The crate was told that this replica is a learner although the snapshot's membership does not say so yet.
     self_added: bool,
     /// A transfer has put off the leader's look whether it is heard by a quorum.
@@ -149,6 +151,7 @@ impl Group {
             dropped_reads: Vec::new(),
             membership: normalized(membership),
             outlived: None,
+            is_revived: false,
             self_added: false,
             check_put_off: false,
             departed: BTreeSet::new(),
@@ -711,6 +714,13 @@ impl Group {
     /// Membership entries are in force as soon as they are committed, before they are applied.
     fn apply_membership(&mut self, data: &[u8], out: &mut Output) {
         let change = convert::membership_change(data).expect("checked when it entered the log");
+        if self.is_revived {
+            if let Some(membership) = self.change_revived(&change) {
+                self.change_membership(membership.clone());
+                out.memberships.push((self.id, membership));
+            }
+            return;
+        }
         // What does not fit the configuration changes nothing, on all replicas alike.
         let Ok(mut state) = self.raw.apply_conf_change(&convert::conf_change(&change)) else { return };
         if planted(Plant::JointLeftAtOnce)

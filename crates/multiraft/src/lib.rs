@@ -40,6 +40,7 @@ mod many_learners;
 mod marks;
 mod membership;
 mod quiescence;
+mod revival;
 mod survivor;
 #[cfg(test)]
 mod tests;
@@ -57,6 +58,7 @@ use groups::Groups;
 pub use membership::changed;
 use raft::eraftpb::{Message, MessageType};
 use raft::{ProgressState, SnapshotStatus, StateRole};
+pub use revival::removal;
 pub use survivor::demotion;
 use wire::{Entry, EntryKind, MembershipChange, RaftMessage};
 
@@ -169,7 +171,7 @@ impl MultiRaft {
         if quiescence::wakes(message.kind) {
             replica.wake();
         }
-        if replica.outlived == Some(message.from) {
+        if replica.is_revived || replica.outlived == Some(message.from) {
             return Ok(());
         }
         replica.admit(&message, electable)?;
@@ -273,11 +275,18 @@ impl MultiRaft {
         let replica = self.leading(group, term)?;
         let joint = !replica.membership.voters_outgoing.is_empty();
         let precedes_demotion = replica.outlived.is_some_and(|removed| change.steps != demotion(removed).steps);
-        if replica.raw.raft.has_pending_conf() || precedes_demotion || (joint && !change.steps.is_empty()) {
+        let precedes_removals = replica.is_revived && !replica.is_removal_of_other(change);
+        if replica.raw.raft.has_pending_conf()
+            || precedes_demotion
+            || precedes_removals
+            || (joint && !change.steps.is_empty())
+        {
             mark(Mark::MembershipChangeBusy);
             return Err(ProposeError::Busy);
         }
-        admit::check_change(replica, change).map_err(ProposeError::Invalid)?;
+        if !replica.is_revived {
+            admit::check_change(replica, change).map_err(ProposeError::Invalid)?;
+        }
         let pending = replica.raw.raft.pending_conf_index;
         let context = convert::membership_context(change);
         if replica.raw.propose_conf_change(context, convert::conf_change(change)).is_err() {
@@ -348,6 +357,31 @@ impl MultiRaft {
             replica.wake();
             replica.outlive(removed);
         }
+    }
+
+    /// Lets this replica go on without all others, which may have committed entries that it lacks, and must never take part again.
+    /// Once it leads, the caller proposes the [`removal`] of each. Nothing happens while the replica is busy or its log has a joint
+    /// configuration, so the caller repeats this.
+    pub fn revive(&mut self, group: GroupId, terms_skipped: u64) {
+        if let Some(replica) = self.touch(group) {
+            replica.wake();
+            replica.revive(terms_skipped);
+        }
+    }
+
+    /// The term of this replica's last entry, if it could be [revived](MultiRaft::revive).
+    #[must_use]
+    pub fn revivable_term(&self, group: GroupId) -> Option<u64> {
+        self.groups
+            .get(group)
+            .filter(|replica| replica.is_revivable())
+            .map(|replica| replica.raw.raft.raft_log.last_term())
+    }
+
+    /// Whether this replica was [revived](MultiRaft::revive), and has not yet removed all others.
+    #[must_use]
+    pub fn is_revived(&self, group: GroupId) -> bool {
+        self.groups.get(group).is_some_and(|replica| replica.is_revived)
     }
 
     /// Whether this replica counts only its own vote, and has not yet committed the [`demotion`] of the other voter.

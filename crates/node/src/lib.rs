@@ -74,4 +74,4 @@ pub use report::{RecentLog, describe_host};
 pub use start::{Node, enroll, run};
 pub use tls::{TlsFileError, read_pem};
 pub use vmm::{fetch_kernel, shim};
-pub use vms::end_abandoned_vms;
+pub use vms::{end_abandoned_vms, has_running_vms};

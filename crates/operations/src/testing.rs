@@ -15,9 +15,13 @@ use engine::{
 use futures::channel::oneshot;
 use futures::executor::block_on;
 use futures::future::{BoxFuture, pending, ready};
+use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use metadata::{Command, CommandEnvelope, Metadata};
-use ports::{ConsoleFrom, ConsoleLine, ConsoleLog, Core, LineStream, Ports, Random, TaskView, Tasks, Vault};
+use ports::{
+    ConsoleFrom, ConsoleLine, ConsoleLog, Core, GetHealth, HealthReport, HostCall, Hosts, LineStream, NoHosts, Ports,
+    Random, TaskView, Tasks, Vault,
+};
 use rpc::{Clock, Ended, Invocation, LoopbackOnly, Observer, OpError, Output, Pipeline, Record};
 use serde_json::Value;
 use wire::{Capabilities, Member, NodeAddress, RaftTiming};
@@ -35,6 +39,8 @@ struct State {
     metadata: Metadata,
     moods: BTreeMap<NodeId, Mood>,
     timings: BTreeMap<NodeId, RaftTiming>,
+    /// How far the hosts' clocks are ahead, in milliseconds. Other hosts answer no calls.
+    clock_leads: BTreeMap<NodeId, i64>,
     waiting: Vec<(u64, oneshot::Sender<Arc<Metadata>>)>,
     leader: Option<NodeId>,
     now: Mono,
@@ -77,6 +83,7 @@ impl World {
                 metadata,
                 moods,
                 timings: BTreeMap::new(),
+                clock_leads: BTreeMap::new(),
                 waiting: Vec::new(),
                 leader: Some(NodeId(1)),
                 now: Mono(0),
@@ -93,6 +100,10 @@ impl World {
 
     pub fn mood(&self, node: u64, mood: Mood) {
         self.state.lock().unwrap().moods.insert(NodeId(node), mood);
+    }
+
+    pub fn set_clock_lead(&self, node: u64, lead_ms: i64) {
+        self.state.lock().unwrap().clock_leads.insert(NodeId(node), lead_ms);
     }
 
     /// A node says from now on how fast its groups beat and elect.
@@ -183,8 +194,8 @@ impl World {
             decoder: Arc::new(ports::NoDecoder),
             core: Arc::clone(self) as Arc<dyn Core>,
             console: Arc::clone(self) as Arc<dyn ConsoleLog>,
-            hosts: Arc::new(ports::NoHosts),
-            images: Arc::new(ports::NoHosts),
+            hosts: Arc::clone(self) as Arc<dyn Hosts>,
+            images: Arc::new(NoHosts),
             random: Arc::clone(self) as Arc<dyn Random>,
             tasks: Arc::clone(self) as Arc<dyn Tasks>,
             issuers: Arc::new(ports::NoIssuers),
@@ -388,6 +399,7 @@ impl State {
             lost: None,
             lost_in_wal: None,
             missed_by_queues: None,
+            revivable_term: None,
             volume: group.is_volume().then(Box::default),
             bytes: None,
         }
@@ -452,6 +464,32 @@ impl Core for World {
         let (sender, receiver) = oneshot::channel();
         state.waiting.push((applied, sender));
         receiver.map(|metadata| metadata.unwrap()).boxed()
+    }
+}
+
+impl Hosts for World {
+    fn exchange(
+        &self,
+        node: NodeId,
+        service: &'static str,
+        request: Vec<u8>,
+        deadline: Mono,
+    ) -> BoxFuture<'_, Result<Vec<u8>, RequestError>> {
+        let lead_ms = self.state.lock().unwrap().clock_leads.get(&node).copied();
+        let Some(lead_ms) = lead_ms.filter(|_| service == GetHealth::SERVICE) else {
+            return NoHosts.exchange(node, service, request, deadline);
+        };
+        let report = HealthReport { system_time: Some(Wall(self.now().wall.0 + lead_ms)), ..HealthReport::default() };
+        ready(Ok(wire::encode(&Ok::<_, RequestError>(report)).into())).boxed()
+    }
+
+    fn subscribe(
+        &self,
+        node: NodeId,
+        service: &'static str,
+        request: Vec<u8>,
+    ) -> BoxStream<'static, Result<Vec<u8>, RequestError>> {
+        NoHosts.subscribe(node, service, request)
     }
 }
 

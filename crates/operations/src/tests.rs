@@ -552,22 +552,28 @@ fn nodes_go_as_ordered_and_orders_that_make_no_sense_say_what_does() {
 }
 
 #[test]
-fn a_node_with_a_wrong_clock_is_not_left_alone() {
-    let world = World::new(3);
-    let alert = metadata::Alert {
-        key: metadata::AlertKey { kind: "clock_skew".into(), subject: "node1".into() },
-        severity: metadata::AlertSeverity::Warning,
-        summary: "the clock of node1 is 400d ahead".into(),
-        remedy: String::new(),
-        reported_by: Some(NodeId(1)),
-    };
-    world.apply(metadata::Command::ChangeAlert { change: metadata::AlertChange::Raise(Box::new(alert)) });
-    world.value("node.leave", json!({ "node": "node3" })).unwrap();
-    let expected = "node1 would be the only node, and the clock of node1 is 400d ahead";
-    assert_eq!(world.value("node.leave", json!({ "node": "node2" })).unwrap_err().message, expected);
-    world.mood(2, Mood::Hangs);
-    assert_eq!(world.value("node.remove", json!({ "node": "node2" })).unwrap_err().message, expected);
-    world.value("node.remove", json!({ "node": "node2", "force": true })).unwrap();
+fn a_node_whose_clock_is_far_ahead_is_not_left_alone() {
+    const DAY_MS: i64 = 86_400_000;
+    for (operation, input, mood) in [
+        ("node.leave", json!({ "node": "node2" }), Mood::Ready),
+        ("node.remove", json!({ "node": "node2" }), Mood::Hangs),
+        ("node.replace", json!({ "node": "node2", "with": "node1" }), Mood::Ready),
+    ] {
+        let run = |nodes, lead_ms, force: bool| {
+            let world = World::new(nodes);
+            world.set_clock_lead(1, lead_ms);
+            world.mood(2, mood.clone());
+            let mut input = input.clone();
+            input["force"] = force.into();
+            world.value(operation, input).err().map(|error| error.message)
+        };
+        let refusal = "node1 would be the only node, and its clock is 400d ahead";
+        assert_eq!(run(2, 400 * DAY_MS, false).as_deref(), Some(refusal), "{operation}");
+        assert_eq!(run(2, 400 * DAY_MS, true), None, "{operation} by force");
+        assert_eq!(run(3, 400 * DAY_MS, false), None, "{operation} beside a third clock");
+        assert_eq!(run(2, -400 * DAY_MS, false), None, "{operation} with a slow clock, which deletes nothing");
+        assert_eq!(run(2, 60_000, false), None, "{operation} with a small error");
+    }
 }
 
 #[test]

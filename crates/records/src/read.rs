@@ -42,11 +42,13 @@ pub fn extent_of(metadata: &Metadata, group: GroupId, read: &PartitionBatches) -
     let stability = read.stability?;
     let partition = metadata.partitions.get(&group)?;
     let topic_id = u128::from_be_bytes(metadata.topics.get(&partition.topic)?.topic_id.0);
+    // A revived partition has new records at the offsets of lost ones.
+    let history = u64::from(partition.epoch_base) | u64::from(partition.revivals()) << 32;
     Some(Extent {
         start: read.log_start_offset,
         end: stability.last_stable_offset,
         compacted_below: stability.compacted_below,
         compacted_bytes: stability.compacted_bytes,
-        lineage: hash64(&[topic_id as u64, (topic_id >> 64) as u64, partition.epoch_base.into()]),
+        lineage: hash64(&[topic_id as u64, (topic_id >> 64) as u64, history]),
     })
 }

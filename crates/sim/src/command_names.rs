@@ -16,7 +16,7 @@ macro_rules! commands {
 
 commands! {
     AddReplica AdmitNode AssignVm ChangeAccess ChangeAcme ChangeAlert ChangeApp ChangeAuthority ChangeBackups ChangeBeam ChangeImages ChangeJob
-    Balance ChangeTiers MoveVm ReportNode
+    Balance ChangeTiers MoveVm ReportNode ReviveGroup
     ChangeLink ChangeSchemas ChangeSecrets ChangeSso ChangeVolume ChangeWebhook ConfigureBroker ConfigureCluster ConfigureGroup ConfigureTopic
     CreateAcls CreateAssignedTopic CreateCoordinators CreateOffsetsTopic CreateToken CreateTopic CreateVm DeleteAcls
     DeleteKeys DeleteOrphanVm DeleteTopic DeleteVm DrainNode EndLease EraseDeletedValues EvictVm ExpireVm ExplainVm

@@ -101,6 +101,9 @@ impl World {
         {
             return false;
         }
+        if with.is_none() && self.may_lose(node) {
+            self.destroy_another(node, noticed);
+        }
         self.retire(node, "its machine is lost");
         self.nodes[node].order = Some(Order::Remove { back_in, with });
         self.queue.after(noticed, Ev::Operate { node });
@@ -198,7 +201,10 @@ impl World {
             self.checks.commands.last().and_then(|state| state.nodes.get(&id)).map(|record| record.lifecycle);
         let command = match (order, lifecycle) {
             (Order::Leave { .. }, Some(NodeLifecycle::Leaving)) => self.another_successor(node, false),
-            (Order::Remove { .. }, Some(NodeLifecycle::Removing)) => self.another_successor(node, true),
+            (Order::Remove { .. }, Some(NodeLifecycle::Removing)) => {
+                self.revive_groups();
+                self.another_successor(node, true)
+            }
             (Order::Remove { .. }, None) => return self.is_forgotten(node),
             // It finds out by itself.
             (Order::Leave { .. }, None) => return,

@@ -289,6 +289,7 @@ impl World {
         }
         self.check_version(entry.index, before.as_ref());
         self.judge_replacements(entry.index, before.as_ref());
+        self.judge_retirement(entry.index, before.as_ref());
         self.count_reassignments(entry.index, before.as_ref());
         self.moves_see_command(entry.index, before.as_ref());
         self.failover_sees_command(entry.index);

@@ -71,6 +71,7 @@ mod reassignments;
 pub mod records;
 mod recovery;
 mod requests;
+mod revivals;
 mod rot;
 mod run;
 pub mod scale;

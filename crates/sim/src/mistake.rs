@@ -174,6 +174,7 @@ const OF_MOVES: &[Plant] = &[
 
 const OF_CROWDING: &[Plant] = &[
     Plant::AilingReplicaKept,
+    Plant::CopyIgnoresRoom,
     Plant::FailedReplicaRetiredUnseen,
     Plant::FullMajorityDropsWrites,
     Plant::PlacementIgnoresConditions,
@@ -233,6 +234,9 @@ const OF_TIERS: &[Plant] = &[
     Plant::TierKeepsOrphans,
     Plant::TierOffloadsEarly,
     Plant::TierOffloadsUnseen,
+    Plant::TierOffloadsAltered,
+    Plant::TierForgetsIdFile,
+    Plant::TierCopyForgottenWithTopic,
     Plant::TierSharesFolders,
     Plant::TierTakesNewerForOrphans,
     Plant::TierTakesStaleUpload,
@@ -246,10 +250,12 @@ const OF_LINKS: &[Plant] = &[
     Plant::LinkDropsShareGroups,
     Plant::LinkIgnoresRefusedPositions,
     Plant::LinkMissesNewPartition,
+    Plant::LinkTrustsCompactedEnd,
     Plant::LinkTrustsEqualEpoch,
     Plant::LinkIgnoresEpochs,
     Plant::LinkPositionsEarly,
     Plant::LinkPromotedWithLag,
+    Plant::LinkRefusesAfterOneRound,
     Plant::MirrorTakesMarkers,
     Plant::MirroredAfterPromotion,
 ];
@@ -320,9 +326,14 @@ impl SimConfig {
         let special = [
             (OF_LINKS, alone(&[Workload::Links], 30, only(&[Fault::Transfer]))),
             (OF_BALANCE, SimConfig { nodes: 5, ..alone(&[Workload::Balance], 30, only(&[Fault::Transfer])) }),
+            (
+                &[Plant::PlannersIgnoreStore],
+                SimConfig { nodes: 5, ..alone(&[Workload::Balance, Workload::Tiers], 20, only(&[Fault::Transfer])) },
+            ),
             (OF_TIERS, alone(&[Workload::Tiers], 30, only(&[Fault::Transfer]))),
             (OF_CROWDING, SimConfig { nodes: 4, ..alone(&[Workload::Crowding], 3, only(&[Fault::Drift])) }),
             (&[Plant::SurvivorWaitsForRemoved], SimConfig { nodes: 2, ..alone(&[], 8, only(&[Fault::Destroy])) }),
+            (&[Plant::LostMajorityNeverRevived], SimConfig { nodes: 5, ..alone(&[], 8, only(&[Fault::Destroy])) }),
             (&[Plant::MissingIndexNotRebuilt], SimConfig { clients: None, ..alone(&[], 8, only(&[Fault::LostFile])) }),
             // These bring their own outages.
             (

@@ -85,7 +85,8 @@ pub fn seeds_allowed(mistake: Mistake) -> u64 {
 }
 
 /// The invariant that a mistake in background work or in a move must break. This shows that each of those checkers can fail.
-fn own_checker(mistake: Mistake) -> Option<&'static str> {
+#[must_use]
+pub fn own_checker(mistake: Mistake) -> Option<&'static str> {
     let Mistake::Code(plant) = mistake else { return None };
     Some(match plant {
         Plant::BackupSkipsBatchAtEnd
@@ -96,21 +97,26 @@ fn own_checker(mistake: Mistake) -> Option<&'static str> {
         Plant::LinkCopiesAborted
         | Plant::LinkIgnoresEpochs
         | Plant::LinkPromotedWithLag
+        | Plant::LinkTrustsCompactedEnd
         | Plant::LinkTrustsEqualEpoch
         | Plant::MirrorTakesMarkers => links::SAME_OFFSETS,
         Plant::LinkPositionsEarly | Plant::LinkDropsShareGroups | Plant::LinkIgnoresRefusedPositions => {
             links::POSITIONS
         }
         Plant::LinkMissesNewPartition => links::NAMED,
+        Plant::LinkRefusesAfterOneRound => links::PROGRESS,
         Plant::ClustersShareProducerIds => links::CONFIRMED,
         Plant::MirroredAfterPromotion => links::FINAL,
-        Plant::BalanceIgnoresZones | Plant::BalanceMovesAssigned => balance::RULES,
+        Plant::BalanceIgnoresZones | Plant::BalanceMovesAssigned | Plant::PlannersIgnoreStore => balance::RULES,
         Plant::BalanceTrustsReports | Plant::BalanceWithoutThreshold => balance::SETTLES,
         Plant::TierCommitsFailedUpload | Plant::TierOffloadsEarly | Plant::TierTakesStaleUpload => tiers::READABLE,
         Plant::TierCountsBytesTwice => tiers::RETAINED,
         Plant::TierKeepsOrphans => tiers::NO_ORPHANS,
-        Plant::TierOffloadsUnseen => tiers::LAST_COPY,
-        Plant::TierSharesFolders | Plant::TierTakesNewerForOrphans => tiers::OWN_OBJECTS,
+        Plant::TierOffloadsUnseen | Plant::TierOffloadsAltered => tiers::LAST_COPY,
+        Plant::TierForgetsIdFile => tiers::READABLE,
+        Plant::TierSharesFolders | Plant::TierCopyForgottenWithTopic | Plant::TierTakesNewerForOrphans => {
+            tiers::OWN_OBJECTS
+        }
         Plant::WebhookResumesAtEnd | Plant::WebhookTimeoutCounts => webhooks::IN_ORDER,
         Plant::OldReplicaRetiredEarly | Plant::ReplicaEvicted => apps::AVAILABLE,
         Plant::ReplicaNotDrained => apps::DRAINED,
@@ -119,7 +125,7 @@ fn own_checker(mistake: Mistake) -> Option<&'static str> {
         Plant::ReplacedAttachmentServed => volumes::FENCED,
         Plant::OutdatedImageOpened => volumes::CURRENT,
         Plant::BlocksNotVerified => volumes::SOUND,
-        Plant::AilingReplicaKept | Plant::PlacementIgnoresConditions => volumes::ROOM,
+        Plant::AilingReplicaKept | Plant::CopyIgnoresRoom | Plant::PlacementIgnoresConditions => volumes::ROOM,
         Plant::FailedReplicaRetiredUnseen => volumes::FAILED_ONES_STAY,
         Plant::SpareRetiredUnseen => volumes::SOUND_ONES_STAY,
         Plant::ReserveNeverLent | Plant::FullMajorityDropsWrites => volumes::CLEANABLE,

@@ -73,7 +73,7 @@ impl World {
         let least = if loses { 3 } else { 1 };
         let mut nodes: Vec<NodeId> = state.nodes.keys().copied().collect();
         nodes.sort_by_cached_key(|_| self.random.next_u64());
-        nodes.truncate(least + self.random.below(5 - least as u64) as usize);
+        nodes.truncate(least + self.random.below(6 - least as u64) as usize);
         (nodes.len() >= least).then_some(nodes)
     }
 

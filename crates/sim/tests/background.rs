@@ -190,6 +190,8 @@ fn background_work_survives_every_fault_and_every_command_is_used() {
         &SimConfig { seconds: 40, clients: Some(1), ..SimConfig::new(68_300) }.with([Workload::Moves]),
         10,
     ));
+    let burning = FaultSet([sim::Fault::Destroy].into());
+    stats.add(&check(&SimConfig { nodes: 5, faults: burning, ..plain(1) }, 20));
     println!("{stats}");
     assert_checkers_were_used(&stats);
     for command in COMMANDS {

@@ -1,26 +1,31 @@
 //! The swarm finds the faults that release 0.4.0 had where features meet.
 
 use base::simulation::Plant;
-use sim::{Fault, Mistake, SimConfig, commit, replay_command, run};
+use sim::plants::own_checker;
+use sim::{Fault, Mistake, SimConfig, Violation, commit, replay_command, run};
 
 /// How many suitable seeds may be needed to show one mistake.
 const RUNS_MAX: usize = 100;
 
 /// Each search begins at a seed that has shown the mistake before.
-const FAULTS_OF_0_4: [(Plant, u64); 24] = [
+const FAULTS_OF_0_4: [(Plant, u64); 31] = [
     (Plant::AilingReplicaKept, 7),
     (Plant::BackupEndsAtLostObject, 1),
     (Plant::ClustersShareProducerIds, 2),
+    (Plant::CopyIgnoresRoom, 7),
     (Plant::DrainTakesSilenceAsFinal, 1051),
     (Plant::FailedReplicaRetiredUnseen, 7),
     (Plant::FullMajorityDropsWrites, 16),
     (Plant::LinkDropsShareGroups, 2),
     (Plant::LinkIgnoresRefusedPositions, 19),
     (Plant::LinkMissesNewPartition, 17),
+    (Plant::LinkTrustsCompactedEnd, 1),
     (Plant::LinkTrustsEqualEpoch, 17),
+    (Plant::LostMajorityNeverRevived, 1),
     (Plant::MissingIndexNotRebuilt, 33),
     (Plant::OutdatedImageOpened, 144),
     (Plant::PlacementIgnoresConditions, 7),
+    (Plant::PlannersIgnoreStore, 1),
     (Plant::ReplacedRunsUnnamed, 1),
     (Plant::ReplicasLeaveBeforeGuests, 7),
     (Plant::ReserveNeverLent, 7),
@@ -29,6 +34,9 @@ const FAULTS_OF_0_4: [(Plant, u64); 24] = [
     (Plant::SpareRetiredUnseen, 7),
     (Plant::StalledGuestMoved, 1),
     (Plant::SurvivorWaitsForRemoved, 137),
+    (Plant::TierCopyForgottenWithTopic, 1),
+    (Plant::TierForgetsIdFile, 1),
+    (Plant::TierOffloadsAltered, 1),
     (Plant::TierOffloadsUnseen, 3),
     (Plant::TierTakesNewerForOrphans, 30),
     (Plant::UnusedStoreKept, 1),
@@ -66,7 +74,8 @@ fn each_planted_fault_of_0_4_is_found() {
         let usual = SimConfig::with_mistake(mistake, 1);
         let suitable = (first..).map(SimConfig::of_swarm).filter(|run| is_suitable(run, &usual));
         let mut outcomes = suitable.take(RUNS_MAX).map(|cfg| run(&SimConfig { plant: Some(mistake), ..cfg }));
-        let found = outcomes.find_map(|outcome| Some((outcome.seed, outcome.violation?)));
+        let is_own = |violation: &Violation| own_checker(mistake).is_none_or(|own| own == violation.invariant);
+        let found = outcomes.find_map(|outcome| Some((outcome.seed, outcome.violation.filter(is_own)?)));
         let (seed, violation) = found.unwrap_or_else(|| panic!("{RUNS_MAX} seeds do not show {mistake}"));
         println!("{mistake}: seed {seed}: {}", violation.invariant);
         let real = run(&SimConfig::of_swarm(seed)).violation;

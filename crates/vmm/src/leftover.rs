@@ -21,11 +21,7 @@ use crate::write_out::{LastingDisks, WriteOut};
 /// # Errors
 /// A directory that cannot be read, or a process that cannot be examined or ended.
 pub fn end_leftovers(vms: &Path) -> io::Result<usize> {
-    let entries = match std::fs::read_dir(vms) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
-        entries => entries?,
-    };
-    let ids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok().map(VmId));
+    let ids = vm_ids(vms)?.into_iter();
     // All guests power off at the same time. An error with one VM does not spare the others.
     std::thread::scope(|scope| {
         let threads: Vec<_> = ids.map(|id| scope.spawn(move || end_one(&record::directory(vms, id), id))).collect();
@@ -33,12 +29,34 @@ pub fn end_leftovers(vms: &Path) -> io::Result<usize> {
     })
 }
 
+/// Whether a hypervisor runs in a daemon's VM directory. One that cannot be examined does not count.
+#[must_use]
+pub fn has_hypervisors(vms: &Path) -> bool {
+    vm_ids(vms).unwrap_or_default().into_iter().any(|id| {
+        let directory = record::directory(vms, id);
+        let record = Record::read(&directory).ok().flatten();
+        hypervisor(record.as_ref(), &directory, id).is_ok_and(|held| held.is_some())
+    })
+}
+
+fn vm_ids(vms: &Path) -> io::Result<Vec<VmId>> {
+    let entries = match std::fs::read_dir(vms) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    Ok(entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok().map(VmId)).collect())
+}
+
+fn hypervisor(record: Option<&Record>, directory: &Path, id: VmId) -> io::Result<Option<Held>> {
+    match record.and_then(|record| record.process.as_ref()) {
+        Some(identity) => Held::recorded(identity, directory),
+        None => unrecorded(directory, id),
+    }
+}
+
 fn end_one(directory: &Path, id: VmId) -> io::Result<bool> {
     let record = Record::read(directory).ok().flatten();
-    let held = match record.as_ref().and_then(|record| record.process.as_ref()) {
-        Some(identity) => Held::recorded(identity, directory)?,
-        None => unrecorded(directory, id)?,
-    };
+    let held = hypervisor(record.as_ref(), directory, id)?;
     held.iter().try_for_each(|hypervisor| end_guest(hypervisor, directory))?;
     record.iter().try_for_each(|record| end_shim(record, directory))?;
     Ok(held.is_some())

@@ -62,7 +62,7 @@ pub use event::{Accelerator, AdoptedVm, ExitReason, Hypervisor, StartVm, VmEvent
 pub use guest::{Guest, SecretSource, Terminal};
 pub use image::{IMAGE_MINIMAL, IMAGES, ImageError, check_kernel, fetch_kernel};
 pub use launch::ImageSource;
-pub use leftover::end_leftovers;
+pub use leftover::{end_leftovers, has_hypervisors};
 pub use migration::{MigrationPeers, MoveProgress, MoveStep, PeerStream, Relay};
 pub use template::processor;
 pub use usage::{Usage, directory_bytes};

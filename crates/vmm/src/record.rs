@@ -29,6 +29,10 @@ pub(crate) struct Record {
     incarnation: u64,
     /// True from before the hypervisor is spawned until its end was seen.
     pub(crate) live: bool,
+    /// The node's shutdown has killed the guest before it wrote out its disks. The cluster may not have heard of that, because
+    /// most nodes were down.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) was_cut_off: bool,
     /// The backend whose hypervisor it is.
     pub(crate) hypervisor: String,
     /// Known once it is spawned.
@@ -50,6 +54,7 @@ impl Record {
             epoch: epoch.0,
             incarnation: incarnation.0,
             live: false,
+            was_cut_off: false,
             hypervisor: String::new(),
             process: None,
             shim: None,

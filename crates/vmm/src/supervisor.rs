@@ -173,6 +173,12 @@ impl Supervisor {
         }
     }
 
+    /// Repeats the last report of the process before. If the cluster has it already, it refuses this one as outdated.
+    pub(crate) fn report_cut_off(&mut self) {
+        self.record.was_cut_off = false;
+        self.exited(ExitReason::UncleanShutdown, "this node shut down before the guest had powered off".to_owned());
+    }
+
     /// Reports that the VM of the record ended while nobody watched.
     pub(crate) fn report_lost(&mut self, detail: String) {
         let directory = self.host.directory(self.record.id());
@@ -479,6 +485,7 @@ impl Supervisor {
             }
             Some((Purpose::Shutdown, _)) => {
                 let reason = if unclean { ExitReason::UncleanShutdown } else { ExitReason::HostShutdown };
+                self.record.was_cut_off = unclean;
                 self.keep_undecided(|this| this.exited(reason, format!("this node is shutting down; {detail}")));
                 self.finished = true;
             }

@@ -310,6 +310,8 @@ impl Vmm {
                 Ok(Found::Gone { detail }) => supervisor.report_lost(detail),
                 Err(error) => return Err(VmmError::Unknown { id, reason: error_chain(&error) }),
             }
+        } else if record.was_cut_off {
+            supervisor.report_cut_off();
         }
         let task = tokio::spawn(supervisor.run(queue));
         self.vms.lock().insert(id, Handle { requests, task });

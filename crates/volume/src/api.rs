@@ -123,6 +123,13 @@ impl Run {
     pub(crate) fn is_damaged(&self) -> bool {
         matches!(self.content, Content::Damaged { .. })
     }
+
+    /// Whether its data, if it has any, fills exactly its blocks.
+    pub(crate) fn is_well_formed(&self) -> bool {
+        let Content::Data { bytes, .. } = &self.content else { return true };
+        let blocks = self.blocks.end.checked_sub(self.blocks.start);
+        blocks.and_then(|blocks| blocks.checked_mul(crate::limits::BLOCK_BYTES)) == Some(bytes.len() as u64)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]

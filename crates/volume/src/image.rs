@@ -248,7 +248,8 @@ fn change(files: &mut dyn Files, change: &Change, is_short_of_space: bool) -> Re
                 },
             )
         }
-        Change::Put(Run { blocks, content: Content::Data { index, bytes } }) => {
+        Change::Put(run @ Run { blocks, content: Content::Data { index, bytes } }) => {
+            assert!(run.is_well_formed(), "entry {index} has {} bytes for the blocks {blocks:?}", bytes.len());
             if is_short_of_space && read(files, File::Stamps, blocks)?.as_chunks().0.contains(&[0; STAMP]) {
                 return Err(Error::Full);
             }

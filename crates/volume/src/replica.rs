@@ -249,6 +249,12 @@ impl<C> Replica<C> {
         self.applied < self.ahead && self.ahead != UNREAD
     }
 
+    /// Whether its own log is enough to make its image whole.
+    #[must_use]
+    pub fn can_go_on_alone(&self) -> bool {
+        self.applied >= self.ahead && !self.catch_up.is_active() && !self.has_failed()
+    }
+
     /// The replica leads, so no write can be newer than those that it has applied.
     pub fn lead(&mut self) {
         self.uncertain = 0;
@@ -336,7 +342,7 @@ impl<C> Replica<C> {
             Message::Pull(pull) => self.on_pull(from, pull),
             Message::Part(_) if self.ahead == UNREAD => {}
             Message::Part(part) if part.pull.reason == PullReason::Compare => self.on_digest(from, &part),
-            Message::Part(part) if part.digest != digest(&part.runs) => {}
+            Message::Part(part) if part.digest != digest(&part.runs) || !part.runs.iter().all(Run::is_well_formed) => {}
             Message::Part(part) if part.pull.reason == PullReason::Repair => self.on_repair_part(from, &part),
             Message::Part(part) => self.on_catch_up_part(part),
         }

@@ -106,16 +106,20 @@ impl Conditions {
 
     /// Reports the condition if it has changed. The sizes of sound replicas are measured only `with_sizes`.
     pub async fn refresh(&self, with_sizes: bool) -> Result<Observation> {
+        let room_mib = self.gauges.read_volume_space().await?.saturating_sub(RESERVE_BYTES) >> 20;
+        // A node that has just joined may be asked before it knows the cluster's version.
         if self.context.metadata().cluster_version < ClusterVersion::V6 {
-            return Ok(Observation::default());
+            return Ok(Observation { room_mib, ..Observation::default() });
         }
         let lacks_store = !self.tiers.reaches_store().await;
-        let room_mib = self.gauges.read().await?.disk_free_bytes.saturating_sub(RESERVE_BYTES) >> 20;
         let replicas = self.replicas(with_sizes).await?;
         let full = replicas.iter().filter(|(_, it)| it.is_full).map(|(group, it)| (*group, it.mib));
         let full_replicas = full.take(FULL_REPLICAS_MAX).collect();
-        let condition = NodeCondition { room_mib: Some(room_mib), lacks_store, is_silent: false, full_replicas };
-        let (node, state) = (self.context.me(), self.context.metadata());
+        let node = self.context.me();
+        let state = self.context.metadata();
+        let misfits = misfits(&state, node, &full_replicas, room_mib);
+        let condition =
+            NodeCondition { room_mib: Some(room_mib), lacks_store, is_silent: false, full_replicas, misfits };
         let has_replicated_volumes = state.volumes.values().any(|it| it.replication.is_some() || it.is_converting());
         if is_news(&condition, state.conditions.get(&node), has_replicated_volumes) {
             self.context.commit(ANSWER_WITHIN, Command::ReportNode { node, condition }).await?;
@@ -147,6 +151,29 @@ impl Conditions {
     }
 }
 
+/// Remembers the new replicas that have filled the disk before they were complete, until the node has clearly more room than
+/// they took. Otherwise each would be built here again as soon as it is deleted.
+fn misfits(
+    state: &Metadata,
+    node: NodeId,
+    full: &BTreeMap<GroupId, u64>,
+    room_mib: u64,
+) -> Option<BTreeMap<GroupId, u64>> {
+    let is_new = |group| {
+        state
+            .partitions
+            .get(group)
+            .and_then(|record| record.replica_on(node))
+            .is_some_and(|it| !it.voter && !it.retired)
+    };
+    let mut misfits = state.conditions.get(&node).and_then(|condition| condition.misfits.clone()).unwrap_or_default();
+    for (group, mib) in full.iter().filter(|(group, _)| is_new(*group)) {
+        misfits.entry(*group).or_insert(mib + ROOM_STEP_MIB);
+    }
+    misfits.retain(|group, needed_mib| room_mib < *needed_mib && state.partitions.contains_key(group));
+    Some(BTreeMap::from_iter(misfits.into_iter().take(FULL_REPLICAS_MAX))).filter(|misfits| !misfits.is_empty())
+}
+
 /// Whether planners would decide otherwise by the new condition. How much room there is matters only to replicated volumes.
 fn is_news(new: &NodeCondition, old: Option<&NodeCondition>, has_replicated_volumes: bool) -> bool {
     let old = &old.cloned().unwrap_or_default();
@@ -157,6 +184,7 @@ fn is_news(new: &NodeCondition, old: Option<&NodeCondition>, has_replicated_volu
     };
     room_differs
         || (old.lacks_store, old.is_silent) != (new.lacks_store, new.is_silent)
+        || old.misfits != new.misfits
         || !old.full_replicas.keys().eq(new.full_replicas.keys())
 }
 

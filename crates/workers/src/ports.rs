@@ -194,6 +194,8 @@ pub trait Gauges: Send + Sync {
 
     async fn read(&self) -> Result<ports::Reading>;
     async fn read_replicas(&self) -> Result<BTreeMap<GroupId, ReplicaCounters>>;
+    /// The free bytes where volumes are stored, which may be a disk of its own.
+    async fn read_volume_space(&self) -> Result<u64>;
 }
 
 /// The guests that run on this node.

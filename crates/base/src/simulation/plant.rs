@@ -357,6 +357,10 @@ super::table! {
             "A link copies a group's position before the records below it.",
         LinkPromotedWithLag "link-promoted-with-lag"
             "A link is promoted before its last records are copied.",
+        LinkRefusesAfterOneRound "link-refuses-after-one-round"
+            "A promotion is refused after its first round, if that was slow.",
+        LinkTrustsCompactedEnd "link-trusts-compacted-end"
+            "A link compares nothing if the source has compacted the last copied records away.",
         LinkTrustsEqualEpoch "link-trusts-equal-epoch"
             "A link does not compare its last records with a source that may have gone back in time.",
         LinkMissesNewPartition "link-misses-new-partition"
@@ -445,6 +449,18 @@ super::table! {
             "A volume's full followers drop the writes that stand before a new guest's attachment.",
         SpareRetiredUnseen "spare-retired-unseen"
             "A volume gives up a sound replica without a look at those that stay.",
+        TierOffloadsAltered "tier-offloads-altered"
+            "Local records go although their blocks in the store are altered.",
+        TierForgetsIdFile "tier-forgets-id-file"
+            "A store that has lost the file with its id stays unreadable.",
+        TierCopyForgottenWithTopic "tier-copy-forgotten-with-topic"
+            "An old copy of a cluster deletes the original's objects when it deletes their topic.",
+        LostMajorityNeverRevived "lost-majority-never-revived"
+            "A group that has lost two of three voters stays down, although the operator accepts the loss.",
+        PlannersIgnoreStore "planners-ignore-store"
+            "The balancer gives a tiered partition to a node that lacks the store.",
+        CopyIgnoresRoom "copy-ignores-room"
+            "A snapshot for a backup is made although its nodes have no room for it.",
         PlacementIgnoresConditions "placement-ignores-conditions"
             "Replicas go to nodes whose disks are full, or that lack the store.",
         SurvivorWaitsForRemoved "survivor-waits-for-removed"

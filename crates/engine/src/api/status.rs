@@ -110,6 +110,9 @@ pub struct GroupView {
     /// The leader of a coordinator tells which share groups have missed records.
     #[n(15)]
     pub missed_by_queues: Option<BTreeMap<String, coordinator::share::Missed>>,
+    /// The term of its last entry, if the group has lost its majority with removed nodes, and could go on from this replica.
+    #[n(16)]
+    pub revivable_term: Option<u64>,
 }
 
 /// The part of a tiered partition that is in the store.

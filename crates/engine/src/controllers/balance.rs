@@ -89,6 +89,7 @@ impl Balance {
             let partition = view.metadata.partitions.get(group)?;
             let home = *partition.replicas.first().filter(|first| first.node != me)?;
             let ready = *ready.entry(home.node).or_insert_with(|| self.is_ready_to_lead(view, home.node));
+            let ready = ready && view.metadata.can_lead(home.node, partition);
             (ready && !transfers.is_under_way(*group)).then_some((Stray { group: *group, home }, partition))
         });
         let mut waiting: Vec<_> = waiting.collect();
@@ -145,6 +146,7 @@ mod tests {
             born: replicas.iter().map(|(replica, _)| ReplicaId(*replica)).collect(),
             replicas: replicas.iter().map(record).collect(),
             epoch_base: 0,
+            revival: None,
             coordinates: None,
             assignment: None,
         }

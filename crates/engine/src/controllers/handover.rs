@@ -33,6 +33,26 @@ pub(crate) fn when_drained(view: &View<'_>) -> Vec<Action> {
     view.led().filter_map(successor).collect()
 }
 
+/// A node without the store leads no tiered partition that another one can serve.
+pub(crate) fn without_store(view: &View<'_>) -> Vec<Action> {
+    let metadata = view.metadata;
+    if !metadata.conditions.get(&view.me()).is_some_and(|condition| condition.lacks_store) {
+        return Vec::new();
+    }
+    let successor = |group: GroupId| {
+        let partition = metadata.partitions.get(&group).filter(|partition| !metadata.can_lead(view.me(), partition))?;
+        // A node that drains, or whose disk is full, would hand it back.
+        let serves = |node| {
+            metadata.can_lead(node, partition)
+                && metadata.takes_replicas(node)
+                && view.peers.has_space(node, view.now.mono)
+        };
+        let to = ready_voter(&view.raft.status(group)?, |replica| view.node_of(group, *replica).is_some_and(serves))?;
+        Some(Action::TransferLeader { group, to })
+    };
+    view.led().filter_map(successor).collect()
+}
+
 /// Moves leaderships to voters whose disks take writes, where these are enough to commit: elsewhere a new leader
 /// would take writes to no end, which this one refuses with the reason.
 pub(crate) fn to_space(view: &View<'_>) -> Vec<Action> {

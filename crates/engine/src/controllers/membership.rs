@@ -153,13 +153,15 @@ fn chosen_voters(status: &GroupStatus, goal: &Goal) -> Option<BTreeSet<ReplicaId
     let voters = &status.membership.voters;
     let by_replica: BTreeMap<ReplicaId, &ReplicaProgress> = status.progress.iter().map(|it| (it.replica, it)).collect();
     let progress = |replica: &ReplicaId| by_replica.get(replica);
+    let is_presumed_ready = |replica: &ReplicaId| planted(Plant::LearnersPromotedAtOnce) && !voters.contains(replica);
     // A replica that answers but is far behind may never catch up, as when its image has failed.
-    let follows = |replica: &ReplicaId| progress(replica).is_some_and(|p| caught_up(p, status.commit));
+    let follows = |replica: &ReplicaId| {
+        is_presumed_ready(replica) || progress(replica).is_some_and(|p| caught_up(p, status.commit))
+    };
     let ready = |replica: &ReplicaId| {
         progress(replica).is_some_and(|p| caught_up(p, status.commit) && p.matched >= goal.matched_min)
     };
-    let able =
-        |replica: &&ReplicaId| voters.contains(replica) || planted(Plant::LearnersPromotedAtOnce) || ready(replica);
+    let able = |replica: &&ReplicaId| voters.contains(replica) || is_presumed_ready(replica) || ready(replica);
     // Who leads, votes already and is heard of is not replaced without need.
     let sorted = |among: &[ReplicaId]| {
         let mut among: Vec<ReplicaId> = among.iter().filter(able).copied().collect();
@@ -221,6 +223,7 @@ impl MembershipControl {
         actions.extend(super::survivors::drive(view));
         self.drive_partitions(view, &mut actions);
         actions.extend(handover::when_drained(view));
+        actions.extend(handover::without_store(view));
         actions
     }
 

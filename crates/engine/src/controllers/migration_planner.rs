@@ -1,5 +1,5 @@
 //! The planner's decisions about live migration: it moves guests off nodes that hand over their work, and ends the moves of
-//! hosts that have fallen silent.
+//! hosts that have fallen silent, and of guests whose volumes have stalled.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +29,7 @@ pub(super) fn plan_migrations(view: &View<'_>, is_silent: impl Fn(NodeId) -> boo
     if metadata.cluster_version < ClusterVersion::V5 {
         return plan;
     }
-    plan.commands.extend(metadata.vms.values().filter_map(|vm| abort_if_silent(metadata, vm, &is_silent)));
+    plan.commands.extend(metadata.vms.values().filter_map(|vm| abort_if_stuck(metadata, vm, &is_silent)));
     let mut hosts = None;
     for (node, record) in &metadata.nodes {
         if !matches!(record.lifecycle, NodeLifecycle::Draining | NodeLifecycle::Leaving) {
@@ -56,9 +56,11 @@ fn is_worth_trying(view: &View<'_>, vm: &VmRecord, to: NodeId) -> bool {
     is_steady && view.now.wall.0.abs_diff(failed.changed.0) >= RETRY_PAUSE.0
 }
 
-fn abort_if_silent(metadata: &Metadata, vm: &VmRecord, is_silent: impl Fn(NodeId) -> bool) -> Option<Command> {
+fn abort_if_stuck(metadata: &Metadata, vm: &VmRecord, is_silent: impl Fn(NodeId) -> bool) -> Option<Command> {
     let migration = vm.migration().filter(|it| it.stage == Stage::Copying && !planted(Plant::MoveOutlastsItsHosts))?;
-    let silent = [migration.from, migration.to].into_iter().find(|node| is_silent(*node))?;
-    let reason = format!("node {} does not answer", metadata.member_name(silent));
+    let reason = match [migration.from, migration.to].into_iter().find(|node| is_silent(*node)) {
+        Some(silent) => format!("node {} does not answer", metadata.member_name(silent)),
+        None => metadata.stall_of_volumes(vm, is_silent)?,
+    };
     Some(Command::MoveVm { guest: migration.guest, change: MoveChange::Abort { id: migration.id, reason } })
 }

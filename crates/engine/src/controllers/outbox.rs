@@ -8,7 +8,7 @@ use base::limits::PRODUCER_ID_RESERVED_MAX;
 use base::simulation::{Mark, Plant, mark, mark_if, planted};
 use base::{Millis, Mono};
 use bytes::Bytes;
-use metadata::{Command, EVENTS_TOPIC, Metadata, OutboxEvent};
+use metadata::{Command, EVENTS_TOPIC, Metadata, OutboxEvent, PartitionRecord};
 use stream::{ProducerStamp, Record, encode_batch};
 
 use crate::origin::Internal;
@@ -20,11 +20,17 @@ const PRODUCER_IDS: std::ops::RangeInclusive<i64> = 1..=PRODUCER_ID_RESERVED_MAX
 /// The delay after a failed publication, or before a trim that has not shown is proposed again.
 const RETRY: Millis = Millis(200);
 
-/// The producer id under which this incarnation of the cluster publishes its events.
+/// The producer id under which this incarnation of the cluster publishes its events. A revived partition may lack some, and would
+/// refuse the next sequence of the same producer for ever.
 pub(crate) fn producer_id(metadata: &Metadata) -> i64 {
     let (first, last) = PRODUCER_IDS.into_inner();
-    let turn = metadata.cluster_incarnation.0 % last.unsigned_abs();
+    let turn = (metadata.cluster_incarnation.0 + u64::from(revivals(metadata))) % last.unsigned_abs();
     first.saturating_add_unsigned(turn)
+}
+
+fn revivals(metadata: &Metadata) -> u32 {
+    let group = metadata.topics.get(EVENTS_TOPIC).and_then(|topic| topic.partitions.first());
+    group.and_then(|group| metadata.partitions.get(group)).map_or(0, PartitionRecord::revivals)
 }
 
 /// The leader's progress in publishing the outbox.
@@ -38,6 +44,9 @@ pub(crate) struct Outbox {
     /// The time at which `trimmed` was last proposed as a trim.
     trim_proposed: Option<Mono>,
     retry_at: Option<Mono>,
+    /// All of the above is about this producer id.
+    producer: i64,
+    has_published: bool,
 }
 
 impl Outbox {
@@ -55,9 +64,18 @@ impl Outbox {
             return Vec::new();
         };
         let mut actions: Vec<_> = self.trim(metadata, view.now.mono).into_iter().collect();
+        if self.producer != producer_id(metadata) {
+            // What the earlier producer still publishes is trimmed first, so that it is not published twice.
+            if !self.in_flight.is_empty() || self.is_untrimmed(metadata) {
+                return actions;
+            }
+            *self = Outbox { producer: producer_id(metadata), ..Outbox::default() };
+        }
+        // The first batch of a new producer opens its sequence, so nothing may overtake it.
+        let batches_max = if revivals(metadata) > 0 && !self.has_published { 1 } else { usize::MAX };
         // Counted from what is trimmed in the state, not from what this leader believes: a trim that was refused or
         // lost with this leadership would leave the next leader with events that the partition no longer remembers.
-        for events in metadata.outbox_window() {
+        for events in metadata.outbox_window().take(batches_max) {
             let sequence = events[0].sequence;
             if sequence <= self.trimmed || self.in_flight.contains_key(&sequence) || self.done.contains(&sequence) {
                 continue;
@@ -74,11 +92,14 @@ impl Outbox {
         actions
     }
 
+    fn is_untrimmed(&self, metadata: &Metadata) -> bool {
+        metadata.outbox.get_min().is_some_and(|(first, _)| *first <= self.trimmed)
+    }
+
     /// Proposes to drop the published events, and repeats the proposal if the state does not show it in time.
     fn trim(&mut self, metadata: &Metadata, now: Mono) -> Option<Action> {
-        let untrimmed = metadata.outbox.get_min().is_some_and(|(first, _)| *first <= self.trimmed);
         let waits = self.trim_proposed.is_some_and(|at| now.since(at) < RETRY);
-        if !untrimmed || waits {
+        if !self.is_untrimmed(metadata) || waits {
             return None;
         }
         mark_if(Mark::OutboxTrimRepeated, || self.trim_proposed.is_some());
@@ -97,6 +118,7 @@ impl Outbox {
             self.retry_at = Some(now.plus(RETRY));
             return None;
         }
+        self.has_published = true;
         self.done.extend((sequence..).take(count));
         let first = metadata.outbox.range(self.trimmed + 1..).next().map(|(sequence, _)| *sequence)?;
         let mut through = None;

@@ -166,7 +166,8 @@ impl<'a> Additions<'a> {
     /// spare time. What is complete and would be spread better with another one gets that, and then loses one.
     fn plan(mut self, plans: &[(&PartitionRecord, &ReplicaPlan)]) -> Vec<Command> {
         // Without a majority no replica can be built, so such partitions must not take the room of the others.
-        let plans: Vec<_> = plans.iter().filter(|(partition, _)| self.has_majority(partition)).collect();
+        let mut plans: Vec<_> = plans.iter().filter(|(partition, _)| self.has_majority(partition)).collect();
+        plans.sort_by_key(|(partition, _)| self.origin_of(partition).is_some());
         // Learners may vote only once their partition has all its replicas. So one that has begun has room reserved for the
         // rest: otherwise learners that wait for others could take all of it, for good.
         let begun = plans.iter().map(|(partition, plan)| (self.learners(partition), plan.missing));
@@ -176,6 +177,13 @@ impl<'a> Additions<'a> {
         for (partition, plan) in plans {
             if commands.len() * self.load.len() >= COMPARED_MAX {
                 break;
+            }
+            // A snapshot follows its volume, whose new replica the next plan will know.
+            let origin = self.origin_of(partition).map(|volume| volume.group);
+            if origin.is_some()
+                && commands.iter().any(|it| matches!(it, Command::AddReplica { group, .. } if Some(*group) == origin))
+            {
+                continue;
             }
             let begins = self.learners(partition) == 0;
             if begins
@@ -192,6 +200,13 @@ impl<'a> Additions<'a> {
             }
         }
         commands
+    }
+
+    /// The group of the volume whose snapshot this is.
+    fn origin_of(&self, partition: &PartitionRecord) -> Option<&'a PartitionRecord> {
+        let volume = self.tables.volume_of(partition)?;
+        let is_snapshot = volume.snapshots.iter().any(|snapshot| snapshot.group == Some(partition.group));
+        self.tables.partitions.get(&volume.group().filter(|_| is_snapshot)?)
     }
 
     fn has_majority(&self, partition: &PartitionRecord) -> bool {
@@ -227,7 +242,7 @@ impl<'a> Additions<'a> {
     }
 
     /// Where the partition's next replica is made, if it is to get one: on a successor; on a fit node; in the failure domain with the fewest
-    /// of the partition's; in a large cluster where that makes the fewest new partners; on the node with the fewest replicas.
+    /// of the partition's; for a snapshot beside its volume; in a large cluster where that makes the fewest new partners; on the node with the fewest replicas.
     fn place(&self, partition: &PartitionRecord, is_complete: bool) -> Option<NodeId> {
         let tables = self.tables;
         // Every node is compared with the holders, so they are looked up only once.
@@ -249,12 +264,14 @@ impl<'a> Additions<'a> {
         let replaced = partition.replicas.iter().filter_map(|r| tables.nodes.get(&r.node)?.successor);
         let successors: Vec<NodeId> = replaced.filter(|_| !planted(Plant::SuccessorsIgnored)).collect();
         let is_large = tables.is_large();
+        let beside = self.origin_of(partition).map(|volume| self.holders(volume)).unwrap_or_default();
         let rank = |(node, count): &(&NodeId, &usize)| {
             let scatter = is_large.then(|| self.scatter(&holders, **node));
             (
                 !successors.contains(node),
                 tables.unfitness(**node, need),
                 crowd(tables.domain_of(**node)),
+                !beside.contains(node),
                 tables.shortfall_mib(**node, partition),
                 scatter,
                 **count,

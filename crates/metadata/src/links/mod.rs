@@ -86,6 +86,7 @@ impl Metadata {
                     ..LinkRecord::default()
                 };
                 self.links.insert(name.to_owned(), link);
+                self.avoid_schema_ids_of_source(name);
                 self.publish(context, name, json!({ "event": "link.created", "link": name }));
             }
             (_, None) => return Err(not_found(format!("there is no link {name:?}"))),
@@ -95,20 +96,18 @@ impl Metadata {
             (LinkChange::Update(_, source), Some(link)) if *source != link.source => {
                 return unfit(&format!("follows the cluster {}, but these brokers belong to {source}", link.source));
             }
-            (LinkChange::Update(spec, _), Some(_)) => {
+            (LinkChange::Update(spec, _), Some(link)) => {
+                let had_registry = link.spec.registry.is_some();
                 self.check_secrets(spec.secrets())?;
                 self.links[name].spec = *spec.clone();
+                if !had_registry {
+                    self.avoid_schema_ids_of_source(name);
+                }
                 self.links[name].revision = context.index;
                 self.links[name].has_listed = None;
             }
             (LinkChange::Promote { .. }, Some(link)) if !link.phase.copies() => {}
-            (LinkChange::Promote { force: true }, Some(link)) => {
-                // Records and running producers may carry the ids of schemas that were not copied any more.
-                if link.spec.registry.is_some() && self.cluster_version >= base::ClusterVersion::V6 {
-                    self.schemas.skip_ids();
-                }
-                self.begin_promoting(context, name);
-            }
+            (LinkChange::Promote { force: true }, Some(_)) => self.begin_promoting(context, name),
             (LinkChange::Promote { force: false }, Some(_)) => self.links[name].phase = LinkPhase::Draining,
             (LinkChange::Delete, Some(link)) if !link.topics.is_empty() => {
                 return unfit(&format!(
@@ -124,7 +123,16 @@ impl Metadata {
         Ok(CommandResult::Done)
     }
 
+    /// The source goes on giving out schema ids, which records bring here: through this link, another one, or a producer that
+    /// fails over. So the ids that this cluster gives out begin far beyond them.
+    fn avoid_schema_ids_of_source(&mut self, link: &str) {
+        if self.links[link].spec.registry.is_some() && self.cluster_version >= ClusterVersion::V6 {
+            self.schemas.skip_ids();
+        }
+    }
+
     fn begin_promoting(&mut self, context: Context, name: &str) {
+        self.avoid_schema_ids_of_source(name);
         let link = &mut self.links[name];
         link.phase = LinkPhase::Promoting;
         link.revision = context.index;
@@ -149,12 +157,18 @@ impl Metadata {
                 linked.stopped.get_or_insert(format!("in partition {partition}, {reason}"));
             }
             LinkStep::Missed(group, from, to) => {
+                let names_earlier = self.cluster_version >= ClusterVersion::V6;
                 let (topic, partition, linked) = self.linked_topic(name, *group)?;
                 let last = to.saturating_sub(1);
                 let reason = format!(
                     "the source deleted offsets {from} to {last} of {topic}/{partition} before they were copied"
                 );
-                linked.missed = Some(reason.clone());
+                let more = if linked.missed.is_some() && names_earlier {
+                    "; the events link.missed name earlier losses"
+                } else {
+                    ""
+                };
+                linked.missed = Some(format!("{reason}{more}"));
                 self.links[name].missed_at = Some(context.now);
                 self.publish(
                     context,

@@ -18,6 +18,7 @@ const LOG_TAIL_BYTES: u64 = 2_000;
 /// A node process and its log.
 pub(crate) struct NodeProcess {
     pub place: NodePlace,
+    data_dir: PathBuf,
     log: PathBuf,
     /// Where this start's part of the log begins.
     log_from: u64,
@@ -40,7 +41,8 @@ impl NodeProcess {
         let file = OpenOptions::new().create(true).append(true).open(&log);
         let file = file.with_context(|| format!("cannot write {}", log.display()))?;
         let log_from = file.metadata().map(|metadata| metadata.len()).unwrap_or(0);
-        let mut args: Vec<std::ffi::OsString> = vec!["--data-dir".into(), dir.join(&place.name).into()];
+        let data_dir = dir.join(&place.name);
+        let mut args: Vec<std::ffi::OsString> = vec!["--data-dir".into(), data_dir.clone().into()];
         args.extend(["--name".into(), place.name.clone().into()]);
         for (listener, address) in [("kafka", place.kafka), ("api", place.api), ("peer", place.peer)] {
             args.extend([format!("--{listener}-listen").into(), address.to_string().into()]);
@@ -64,7 +66,7 @@ impl NodeProcess {
         if let (Some(token), Some(mut stdin)) = (token, child.stdin.take()) {
             writeln!(stdin, "{token}").with_context(|| format!("{} ended at once", place.name))?;
         }
-        Ok(NodeProcess { place: place.clone(), log, log_from, restart, child })
+        Ok(NodeProcess { place: place.clone(), data_dir, log, log_from, restart, child })
     }
 
     /// How it ended, if it has.
@@ -76,6 +78,10 @@ impl NodeProcess {
     pub(crate) fn ask_to_stop(&self) {
         // The child is ours and not reaped yet, so that its pid cannot be somebody else's.
         let _ = kill_process(Pid::from_child(&self.child), Signal::INT);
+    }
+
+    pub(crate) fn has_guests(&self) -> bool {
+        node::has_running_vms(&self.data_dir)
     }
 
     /// Ends it at once.

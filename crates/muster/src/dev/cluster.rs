@@ -19,8 +19,10 @@ use crate::terminal;
 
 /// How long the cluster may take to form.
 const FORM_WAIT: Duration = Duration::from_secs(90);
-/// How long nodes may take to stop by themselves.
+/// How long nodes may take to stop by themselves, once their guests have ended.
 const STOP_WAIT: Duration = Duration::from_secs(10);
+/// Nodes give their guests ten minutes to write out their data.
+const GUESTS_WAIT: Duration = Duration::from_secs(660);
 /// Between looks at the cluster.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -174,18 +176,26 @@ impl Cluster {
         Ok(())
     }
 
-    /// Asks all nodes to stop, and kills those that do not within [`STOP_WAIT`], or at once on a signal that comes after
-    /// this began.
+    /// Asks all nodes to stop, and kills those that do not within [`STOP_WAIT`] of the last guest's end, or at once on a signal
+    /// that comes after this began. A guest needs the other nodes too, for its replicated volumes.
     pub(crate) fn stop(mut self, signals: &Signals) {
         signals.forget();
         self.nodes.iter().for_each(NodeProcess::ask_to_stop);
         let began = Instant::now();
+        let mut guests_seen = began;
+        let mut has_told = false;
         loop {
             self.nodes.retain_mut(|node| node.ended().is_none());
             if self.nodes.is_empty() {
                 return;
             }
-            if began.elapsed() > STOP_WAIT || signals.came_within(LOOK_INTERVAL) {
+            if began.elapsed() < GUESTS_WAIT && self.nodes.iter().any(NodeProcess::has_guests) {
+                guests_seen = Instant::now();
+                if began.elapsed() > STOP_WAIT && !std::mem::replace(&mut has_told, true) {
+                    terminal::complain("waiting for VMs to write out their data; Ctrl-C again kills the nodes");
+                }
+            }
+            if guests_seen.elapsed() > STOP_WAIT || signals.came_within(LOOK_INTERVAL) {
                 break;
             }
         }

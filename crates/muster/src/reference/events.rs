@@ -26,8 +26,25 @@ fn examples() -> BTreeMap<String, Value> {
     note(&story::later(&state));
     note(&story::version_4::tell(&state, |_, _, _| {}));
     note(&story::version_4::with_version_5(&state));
+    note(&after_a_revival(state.clone()));
     note(&after_a_link(state));
     found
+}
+
+/// A partition has had two further voters on a node that is being removed.
+fn after_a_revival(mut state: Metadata) -> Metadata {
+    state.cluster_version = base::ClusterVersion::V6;
+    let group = state.topics[metadata::EVENTS_TOPIC].partitions[0];
+    let survivor = metadata::ReplicaRecord { voter: true, ..state.partitions[&group].replicas[0] };
+    let mut dead = state.nodes[&survivor.node].clone();
+    dead.lifecycle = metadata::NodeLifecycle::Removing;
+    let node = base::NodeId(99);
+    state.nodes.insert(node, dead);
+    let lost = |id| metadata::ReplicaRecord { replica: base::ReplicaId(id), node, ..survivor };
+    state.partitions[&group].replicas = vec![survivor, lost(98), lost(99)];
+    let command = Command::ReviveGroup { group, survivor: survivor.replica };
+    state.apply(state.applied + 1, &CommandEnvelope::new(None, base::Wall(1_767_225_700_000), command));
+    state
 }
 
 fn after_a_link(mut state: Metadata) -> Metadata {

@@ -81,6 +81,11 @@ impl workers::ports::Gauges for HostGauges {
         Ok(status.groups.iter().filter_map(counters).collect())
     }
 
+    async fn read_volume_space(&self) -> Result<u64> {
+        let vmm = self.vmm.clone();
+        blocking(move || vmm.volume_space()).await
+    }
+
     async fn read(&self) -> Result<Reading> {
         let gauges = self.clone();
         blocking(move || gauges.reading()).await

@@ -71,6 +71,12 @@ pub(crate) fn check_kernel(config: &Config) -> Result<(), NodeError> {
     }))
 }
 
+/// Whether a guest of the node with this data directory is still running.
+#[must_use]
+pub fn has_running_vms(data_dir: &Path) -> bool {
+    vmm::has_hypervisors(&data_dir.join("vms"))
+}
+
 /// Ends the VMs that a killed node left running in its data directory; returns how many. If a node is running there, its
 /// VMs are left alone. Blocks until they are gone.
 ///

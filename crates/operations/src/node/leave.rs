@@ -15,7 +15,7 @@ struct Input {
     /// The node's name or id.
     #[schemars(length(min = 1, max = 63))]
     node: String,
-    /// Override the check that topics and volumes keep as many replicas as they should have, and that of the last node's clock.
+    /// Override the check that topics and volumes keep as many replicas as they should have, and those of the other nodes' room, clocks and access to the tier.
     #[serde(default)]
     force: bool,
 }
@@ -47,7 +47,9 @@ async fn run(call: Call<Ports>, input: Input) -> Result<NodeRemovalStatus, OpErr
         if !input.force {
             check_topics(&metadata, node)?;
             super::check_volumes(&metadata, node)?;
-            super::check_last_clock(&metadata, node)?;
+            super::check_last_clock(&call, &metadata, node).await?;
+            super::check_store(&call, &metadata, node).await?;
+            super::room::check(&call, &metadata, node, None).await?;
         }
     }
     change(&call, node, Command::RemoveNode { node, dead: false, successor: None }).await

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use base::{ErrorCode, Millis, NodeId};
+use base::{ClusterVersion, ErrorCode, Millis, NodeId};
 use itertools::Itertools;
-use metadata::{AlertKey, Command, Metadata, NodeLifecycle};
-use ports::{Ports, node_name};
-use rpc::human::count;
+use metadata::{Command, Metadata};
+use ports::{GetHealth, Ports, ProbeTierStore, node_name};
+use rpc::human::{self, count};
 use rpc::{Call, OpError};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::common::{command, find_node, status_of};
+use crate::common::{command, fan_out_deadline, find_node, status_of};
 use crate::moves::moving_live;
 
 mod addresses;
@@ -25,6 +25,8 @@ pub(crate) mod remove;
 pub(crate) mod replace;
 pub(crate) mod report;
 pub(crate) mod resume;
+mod revive;
+mod room;
 mod wait;
 
 pub use addresses::Addresses;
@@ -47,6 +49,10 @@ pub(crate) fn operations() -> Vec<rpc::Operation<ports::Ports>> {
 
 /// How long a node may take to answer before it counts as dead.
 const ALIVE_WAIT: Millis = Millis(1_000);
+/// How long a node may take to try the store of tiered topics.
+const PROBE_WAIT: Millis = Millis(5_000);
+/// How far the clock of the last node may be ahead. Its records expire that much too early.
+const LAST_CLOCK_AHEAD_MAX: Millis = base::limits::RECORD_TIMESTAMP_AHEAD_MAX;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -74,6 +80,9 @@ pub(crate) struct NodeRemovalStatus {
     pub plan: Vec<plan::PlannedVm>,
     /// The local volumes on it. No other node has a copy.
     pub volumes: Vec<String>,
+    /// The partitions and volumes that `--allow-data-loss` has let go on from a single replica.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub revived: Vec<String>,
 }
 
 /// A node as the tables have it.
@@ -87,7 +96,17 @@ pub(crate) fn going(metadata: &Metadata, node: NodeId) -> NodeRemovalStatus {
     let handing_over = metadata.nodes.get(&node).map(|it| it.lifecycle).filter(|it| it.hands_over());
     let plan::Plan { vms: plan, unmovable } =
         handing_over.map(|it| plan::plan(metadata, node, it, |_| true)).unwrap_or_default();
-    NodeRemovalStatus { id: node.0, name, lifecycle: lifecycle.into(), replicas, vms, unmovable, plan, volumes }
+    NodeRemovalStatus {
+        id: node.0,
+        name,
+        lifecycle: lifecycle.into(),
+        replicas,
+        vms,
+        unmovable,
+        plan,
+        volumes,
+        revived: Vec::new(),
+    }
 }
 
 /// Replicas and VMs on a node.
@@ -97,7 +116,7 @@ pub(crate) fn load(metadata: &Metadata, node: NodeId) -> (usize, usize) {
     (replicas, vms)
 }
 
-fn without_majority(metadata: &Metadata, group: &metadata::PartitionRecord) -> String {
+fn without_majority(metadata: &Metadata, group: &metadata::PartitionRecord, node: NodeId) -> String {
     let volume = metadata.volume_of(group);
     let snapshot = volume.and_then(|volume| volume.snapshots.iter().find(|it| it.group == Some(group.group)));
     let (what, kind) = match snapshot {
@@ -105,9 +124,19 @@ fn without_majority(metadata: &Metadata, group: &metadata::PartitionRecord) -> S
         None if volume.is_some() => (group.title(), "volume"),
         None => (format!("partition {}", group.title()), "topic"),
     };
-    format!(
-        "{what} has no majority without it: delete that {kind}, or keep it with `muster recover` on a node that has a replica"
-    )
+    let has_survivor = metadata.surviving_voters(group).next().is_some();
+    let is_needed = group.coordinates.is_some() || metadata::OwnTopic::of(&group.topic).is_some();
+    let remedy = if has_survivor && metadata.cluster_version >= ClusterVersion::V6 {
+        let name = node_name(metadata, node);
+        format!(
+            "`muster node remove {name} --allow-data-loss` keeps the replica that is left, which may lack the last writes"
+        )
+    } else if is_needed {
+        "stop all nodes, and run `muster recover` on one".to_owned()
+    } else {
+        format!("delete that {kind}, or keep it with `muster recover` on a node that has a replica")
+    };
+    format!("{what} has no majority without it: {remedy}")
 }
 
 /// A volume gives up a sound replica only if those that stay are sound too.
@@ -123,21 +152,23 @@ pub(crate) fn kept_by(metadata: &Metadata, node: NodeId) -> Option<String> {
     if !goes_already(metadata, node) {
         return None;
     }
-    let live = if is_removing(metadata, node) { BTreeSet::new() } else { moving_live(metadata, node, |_| true) };
+    let live = if metadata.is_removing(node) { BTreeSet::new() } else { moving_live(metadata, node, |_| true) };
     let mut staying = metadata.vms.values().filter(|vm| vm.is_on(node) && !live.contains(&vm.id));
     if let Some((vm, tie)) = staying.find_map(|vm| Some((vm, vm.tie()?))) {
         return Some(format!("VM {} cannot move, because {tie}: update or delete it", vm.name));
     }
     let on = |partition: &metadata::PartitionRecord, node: NodeId| partition.replicas.iter().any(|r| r.node == node);
-    let is_dead = |node| metadata.nodes.get(&node).is_some_and(|it| it.lifecycle == NodeLifecycle::Removing);
-    let lacks_majority = |group: &&metadata::PartitionRecord| {
-        let voters = || group.replicas.iter().filter(|it| it.voter);
-        let dead = voters().filter(|it| is_dead(it.node)).count();
-        // One of two voters goes on alone.
-        on(group, node) && 2 * dead >= voters().count() && (dead, voters().count()) != (1, 2)
-    };
+    let lacks_majority = |group: &&metadata::PartitionRecord| on(group, node) && metadata.has_lost_majority(group);
     if let Some(group) = metadata.partitions.values().find(lacks_majority) {
-        return Some(without_majority(metadata, group));
+        return Some(without_majority(metadata, group, node));
+    }
+    let reviving = |group| Some((group, metadata.reviver(group).filter(|_| on(group, node))?));
+    if let Some((group, survivor)) = metadata.partitions.values().find_map(reviving) {
+        return Some(format!(
+            "{} waits for its replica on {} to go on alone",
+            group.title(),
+            node_name(metadata, survivor)
+        ));
     }
     if let Some(reason) = metadata.partitions.values().filter(|it| on(it, node)).find_map(|it| kept_for(metadata, it)) {
         return Some(reason);
@@ -228,23 +259,47 @@ fn check_volumes(metadata: &Metadata, node: NodeId) -> Result<(), OpError> {
     Err(OpError::failed_precondition(message).hint("add a node first, or use `--force` to override"))
 }
 
-/// Refuses to leave a node with a wrong clock alone. Nothing would correct its time, so it could delete records early.
-fn check_last_clock(metadata: &Metadata, node: NodeId) -> Result<(), OpError> {
-    let Ok(last) = metadata.staying().filter(|other| other.member.node != node).exactly_one() else { return Ok(()) };
-    let key = AlertKey { kind: "clock_skew".into(), subject: node_name(metadata, last.member.node) };
-    let Some(record) = metadata.alerts.get(&key) else { return Ok(()) };
-    let message = format!("{} would be the only node, and {}", key.subject, record.alert.summary);
+/// Refuses to leave a node alone whose clock is far ahead. Nothing would correct its time, so it would delete records early.
+async fn check_last_clock(call: &Call<Ports>, metadata: &Metadata, node: NodeId) -> Result<(), OpError> {
+    let others = metadata.staying().map(|other| other.member.node).filter(|other| *other != node);
+    let Ok(last) = others.exactly_one() else { return Ok(()) };
+    let report = call.context.hosts.call(last, fan_out_deadline(call), GetHealth).await;
+    let time = report.ok().and_then(|report| report.system_time);
+    let ahead_ms = time.and_then(|time| u64::try_from(time.0.saturating_sub(call.clock.now().wall.0)).ok());
+    let Some(ahead_ms) = ahead_ms.filter(|ahead_ms| *ahead_ms > LAST_CLOCK_AHEAD_MAX.0) else { return Ok(()) };
+    let name = node_name(metadata, last);
+    let message = format!("{name} would be the only node, and its clock is {} ahead", human::duration(ahead_ms));
     Err(OpError::failed_precondition(message)
         .hint("set that clock first, because records expire by it, or use `--force` to override"))
+}
+
+/// Refuses to give up the only node that can read the offloaded records. They may be in a directory on its own disk.
+async fn check_store(call: &Call<Ports>, metadata: &Metadata, node: NodeId) -> Result<(), OpError> {
+    let Some(store) = metadata.tiers.store.as_ref().filter(|_| !metadata.is_store_replaceable()) else { return Ok(()) };
+    let probe = async |node| {
+        let probe = ProbeTierStore { store: store.clone(), sets_up: false };
+        call.context.hosts.call(node, call.clock.now().mono.plus(PROBE_WAIT), probe).await
+    };
+    let mut refusal = None;
+    for other in Vec::from_iter(metadata.staying().map(|other| other.member.node).filter(|other| *other != node)) {
+        match probe(other).await {
+            Err(error) if error.code == ErrorCode::FailedPrecondition => refusal = Some((other, error.message)),
+            _ => return Ok(()),
+        }
+    }
+    let Some((other, reason)) = refusal else { return Ok(()) };
+    if probe(node).await.is_err() {
+        return Ok(());
+    }
+    let [name, other] = [node, other].map(|node| node_name(metadata, node));
+    let message = format!("only {name} can use the store of tiered topics; on {other}: {reason}");
+    Err(OpError::failed_precondition(message)
+        .hint("give the other nodes the store first, or use `--force` to override"))
 }
 
 /// Whether a node is being removed already.
 fn goes_already(metadata: &Metadata, node: NodeId) -> bool {
     metadata.nodes.get(&node).is_some_and(|record| !record.lifecycle.stays())
-}
-
-fn is_removing(metadata: &Metadata, node: NodeId) -> bool {
-    metadata.nodes.get(&node).is_some_and(|record| record.lifecycle == NodeLifecycle::Removing)
 }
 
 /// A member, or one that was removed recently: a caller that missed the answer may ask again.

@@ -6,7 +6,7 @@ use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, hu
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{NodeRemovalStatus, change, find_going, is_alive, is_removing, left};
+use super::{NodeRemovalStatus, change, find_going, is_alive, left};
 use crate::common::latest;
 
 #[derive(Deserialize, JsonSchema)]
@@ -15,9 +15,13 @@ struct Input {
     /// The node's name or id.
     #[schemars(length(min = 1, max = 63))]
     node: String,
-    /// Remove the node even though it answers, or the last node has a wrong clock.
+    /// Remove the node even though it answers, or the clock of the only other node is far ahead.
     #[serde(default)]
     force: bool,
+    /// Let partitions and volumes that have no majority without the removed nodes go on from the replica that is left. That may lack
+    /// the last confirmed writes.
+    #[serde(default)]
+    allow_data_loss: bool,
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
@@ -31,7 +35,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         )
         .examples(&[Example { command: "muster node remove node3", says: "node3 is gone for good" }])
         .changes_state(Permission::Admin, Idempotency::Idempotent)
-        .audited(&["force"])
+        .audited(&["force", "allow_data_loss"])
         .positional(&["node"])
         .follow_up(super::wait::FLAG)
         .aliases(&["rm"])
@@ -41,7 +45,7 @@ pub(crate) fn operation() -> Operation<Ports> {
 async fn run(call: Call<Ports>, input: Input) -> Result<NodeRemovalStatus, OpError> {
     let metadata = latest(&call).await?;
     let node = find_going(&metadata, &input.node)?;
-    let asks = metadata.nodes.contains_key(&node) && !is_removing(&metadata, node) && !input.force;
+    let asks = metadata.nodes.contains_key(&node) && !metadata.is_removing(node) && !input.force;
     if asks && is_alive(&call, node).await {
         let message = format!("{} still answers", input.node);
         let hint = format!(
@@ -51,9 +55,11 @@ async fn run(call: Call<Ports>, input: Input) -> Result<NodeRemovalStatus, OpErr
         return Err(OpError::failed_precondition(message).hint(hint));
     }
     if asks {
-        super::check_last_clock(&metadata, node)?;
+        super::check_last_clock(&call, &metadata, node).await?;
     }
-    change(&call, node, Command::RemoveNode { node, dead: true, successor: None }).await
+    let status = change(&call, node, Command::RemoveNode { node, dead: true, successor: None }).await?;
+    let revived = if input.allow_data_loss { super::revive::all(&call).await? } else { Vec::new() };
+    Ok(NodeRemovalStatus { revived, ..status })
 }
 
 fn text(node: NodeRemovalStatus) -> String {
@@ -66,6 +72,9 @@ fn text(node: NodeRemovalStatus) -> String {
             left(&node)
         )
     };
+    for title in &node.revived {
+        text += &format!("\n{} goes on from one replica, which may lack the last writes", human::one_line(title));
+    }
     for volume in &node.volumes {
         text += &format!(
             "\nvolume {volume} is lost: unless a backup has it, keep `volumes/` of that node's data directory"

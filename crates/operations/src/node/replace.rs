@@ -6,7 +6,9 @@ use rpc::{Call, Example, Idempotency, Method, OpError, Operation, Permission, hu
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{NodeRemovalStatus, change, find_going, going, is_alive, left};
+use super::{
+    NodeRemovalStatus, change, check_last_clock, check_store, find_going, goes_already, going, is_alive, left,
+};
 use crate::common::{find_node, latest};
 
 #[derive(Deserialize, JsonSchema)]
@@ -18,6 +20,9 @@ struct Input {
     /// The name or id of the new node, which must have joined already.
     #[schemars(length(min = 1, max = 63))]
     with: String,
+    /// Override the checks of the other nodes' room, clocks and access to the tier.
+    #[serde(default)]
+    force: bool,
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
@@ -31,7 +36,7 @@ pub(crate) fn operation() -> Operation<Ports> {
         )
         .examples(&[Example { command: "muster node replace node3 --with node4", says: "move everything from node3 to node4" }])
         .changes_state(Permission::Admin, Idempotency::Idempotent)
-        .audited(&["with"])
+        .audited(&["with", "force"])
         .positional(&["node"])
         .follow_up(super::wait::FLAG)
         .text(text)
@@ -47,6 +52,11 @@ async fn run(call: Call<Ports>, input: Input) -> Result<NodeRemovalStatus, OpErr
     if !is_alive(&call, with).await {
         let message = format!("{} does not answer, so nothing can move to it", input.with);
         return Err(OpError::failed_precondition(message).hint("start it first"));
+    }
+    if !input.force && !goes_already(&metadata, node) {
+        check_last_clock(&call, &metadata, node).await?;
+        check_store(&call, &metadata, node).await?;
+        super::room::check(&call, &metadata, node, Some(with)).await?;
     }
     let dead = !is_alive(&call, node).await;
     change(&call, node, Command::RemoveNode { node, dead, successor: Some(with) }).await

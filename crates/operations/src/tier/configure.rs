@@ -100,12 +100,8 @@ async fn run(call: Call<Ports>, settings: TierSettings) -> Result<TierSettings, 
             })
     };
     let me = call.context.core.me();
-    store.id = probe(me, store.clone(), is_unused).await?;
-    let moves = metadata
-        .tiers
-        .store
-        .as_ref()
-        .is_some_and(|old| (&old.location, &old.endpoint) != (&store.location, &store.endpoint));
+    store.id = probe(me, store.clone(), true).await?;
+    let moves = metadata.tiers.store.as_ref().is_some_and(|old| !old.is_at_place_of(&store));
     if let Some(topic) = metadata
         .topics
         .values()

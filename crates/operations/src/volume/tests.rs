@@ -183,6 +183,35 @@ fn a_replicated_volume_shows_what_it_lacks() {
 }
 
 #[test]
+fn a_snapshot_without_a_majority_is_named_in_the_place_of_its_volume() {
+    let world = World::new(5);
+    let create = VolumeChange::Create { node: NodeId(1), size_mib: 64, owner: None, replicas: Some(3) };
+    for change in [create, VolumeChange::Snapshot("old".into())] {
+        let task = ask(&world, "a", change).unwrap();
+        adopt(&world, "a", task, draft(&world, "a", task));
+    }
+    // Release 0.4.0 has placed snapshots like this.
+    let mut state = Metadata::clone(&Core::metadata(&*world));
+    let groups = Vec::from_iter(state.volumes["a"].groups());
+    for (group, nodes) in groups.into_iter().zip([[1, 2, 3], [1, 4, 5]]) {
+        for (replica, node) in state.partitions[&group].replicas.iter_mut().zip(nodes) {
+            replica.node = NodeId(node);
+        }
+    }
+    world.restore(&state);
+    for node in [4, 5] {
+        world.mood(node, crate::testing::Mood::Fails("it is down"));
+    }
+    let shown = world.shown("volume.inspect", json!({ "name": "a" }));
+    assert!(shown.contains("its snapshot old cannot be read without node4, node5"), "{shown}");
+    for node in [4, 5] {
+        world.apply(Command::RemoveNode { node: NodeId(node), dead: true, successor: None });
+    }
+    let reason = crate::node::kept_by(&Core::metadata(&*world), NodeId(4)).unwrap();
+    assert!(reason.starts_with("snapshot old of") && reason.contains("--allow-data-loss"), "{reason}");
+}
+
+#[test]
 fn the_volumes_of_one_vm_leave_a_node_together_or_not_at_all() {
     let world = world();
     finish(&world, "c", ask(&world, "c", VolumeChange::Clone { source: "a".into(), snapshot: None }).unwrap());

@@ -13,7 +13,7 @@ use crate::HostCall;
 pub struct ProbeTierStore {
     #[n(0)]
     pub store: TierStore,
-    /// A store with any id will do, and a new one is set up.
+    /// The node may write the store's file with its id: a new one while the store can be replaced, and otherwise the known one.
     #[n(1)]
     pub sets_up: bool,
 }

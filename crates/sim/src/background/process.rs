@@ -84,13 +84,15 @@ impl WorkerProcess {
         services.answer(move |GetHealth| {
             let tier = tiers.upgrade().map(|tiers| tiers.report());
             let report = HealthReport { disk_full: host.lock().host(me).disk_full, tier, ..HealthReport::default() };
-            // A status takes much time, so it is asked for only if a queue may have missed records.
-            let status = (host.lock().queue.start > 0)
+            // A status takes much time, so it is asked for only beside volumes, or if a queue may have missed records.
+            let has_volumes = core.metadata().partitions.range(GroupId::of_volume(0)..).next().is_some();
+            let status = (has_volumes || host.lock().queue.start > 0)
                 .then(|| core.request(Target::Here, core.now().mono.plus(Millis(1_000)), Request::Status));
             async move {
                 let Some(Ok(Reply::Status(status))) = OptionFuture::from(status).await else { return Ok(report) };
                 let missed = status.groups.iter().flat_map(|view| view.missed_by_queues.clone()).flatten();
-                Ok(HealthReport { missed_by_queues: Some(missed.collect()), ..report })
+                let volumes = status.volumes().map(|(view, status)| (view.group, status.clone())).collect();
+                Ok(HealthReport { missed_by_queues: Some(missed.collect()), volumes, ..report })
             }
         });
         let mut tasks = Tasks::default();

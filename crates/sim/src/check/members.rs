@@ -7,7 +7,7 @@
 //!   follows from the committed entries.
 //! - No change costs fault tolerance. After each entry, joint configurations included, a group survives as many failures of
 //!   voters as before it; or, if that is less, as many as it would with all that may vote by the tables that the change was
-//!   based on. (So a group shrinks with a cluster that an operator has nodes leave, and to one voter in a recovery.)
+//!   based on. (So a group shrinks with a cluster that an operator has nodes leave, and to one voter in a recovery or a revival.)
 //!
 //!   All voters count, not only those that are there. Who is there changes while an entry is on its way, and a leader has to
 //!   go by what it heard before: judged by the truth at the commit, right changes would look wrong. That somebody goes while
@@ -176,6 +176,9 @@ impl Members {
         let Ok(Some(Change { before, after, basis })) = self.change(group, entry) else { return Ok(()) };
         // Of another life of the cluster, or of long ago: nobody knows what it was based on.
         let Some(state) = tables.at(basis) else { return Ok(()) };
+        if state.partitions.get(&group).is_some_and(metadata::PartitionRecord::is_reviving) {
+            return Ok(());
+        }
         let is_lost = |voter: &&ReplicaId| {
             self.owners.get(*voter).and_then(|(_, node)| self.lost.get(node)).is_some_and(|index| *index <= basis)
         };
@@ -422,6 +425,7 @@ mod tests {
             born: Vec::new(),
             replicas,
             epoch_base: 0,
+            revival: None,
             coordinates: None,
             assignment: None,
         };

@@ -188,6 +188,7 @@ mod tests {
             born: vec![ReplicaId(11)],
             replicas: (1..=3).map(replica).collect(),
             epoch_base: 0,
+            revival: None,
             coordinates: None,
             assignment: None,
         };

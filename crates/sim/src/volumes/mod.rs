@@ -2,8 +2,9 @@
 //! back in time by themselves.
 
 mod files;
+mod retirements;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::{ClusterVersion, GroupId, SplitMix64};
 use engine::Event;
@@ -30,6 +31,8 @@ pub struct Images {
     full_until: Nanos,
     /// The files of a group as they once were.
     old_copy: Option<(GroupId, Image)>,
+    /// The groups whose files were replaced by a copy that lacks synced writes.
+    outdated: BTreeSet<GroupId>,
 }
 
 impl Images {
@@ -77,6 +80,8 @@ impl World {
         let result = op.carry_out(&mut Access { image, mood, free_bytes, changes_left: u64::MAX });
         if matches!(result, Ok(Done::Ahead(_))) {
             self.check_opened(node, group, synced);
+            // Its log has what the files lack.
+            self.nodes[node].images.outdated.remove(&group);
         }
         result
     }
@@ -97,6 +102,7 @@ impl World {
             self.strike_image(node, group);
         }
         if op == Op::Remove {
+            self.nodes[node].images.outdated.remove(&group);
             self.checks.logs.removed(node, group);
             self.checks.contact.removed(node, group);
         }
@@ -172,7 +178,8 @@ impl World {
             .is_some_and(|it| it.replicas.iter().filter(|it| it.voter && !it.retired && exists(it.node)).count() >= 3);
         let present = self.nodes[node].images.all.get_mut(&group).filter(|image| image.exists() && copy.exists());
         if let Some(image) = present.filter(|_| is_spare && self.finale.began.is_none()) {
-            *image = copy;
+            let is_outdated = std::mem::replace(image, copy).synced_index() > image.synced_index();
+            self.nodes[node].images.outdated.extend(is_outdated.then_some(group));
             self.trace.node(self.queue.now, node, || format!("has an old image of group {group}"));
             self.stats.fault("old-image");
         }

@@ -8,6 +8,7 @@ use base::limits::LARGE_BATCH_BYTES_MAX;
 use base::simulation::{Plant, planted};
 use bytes::Bytes;
 
+use super::search::Search;
 use super::source::{EpochEnd, Fetched};
 use super::{MirrorRequest, MirrorState, MirrorStatus, SourceMark};
 use crate::batch::{self, BatchError, BatchHeader};
@@ -69,8 +70,20 @@ pub struct Cursor {
     source_start: i64,
     /// The source had this last stable offset at this time.
     goal: Option<(i64, Wall)>,
-    /// The last records of the copy, until they have been compared with the source's.
-    unconfirmed: Vec<(i64, Record)>,
+    comparison: Comparison,
+}
+
+/// How far the end of the copy has been compared with the source. No list of records is empty.
+#[derive(Debug, Default)]
+enum Comparison {
+    /// The copy's last records wait for the source's.
+    Copied(Vec<(i64, Record)>),
+    /// The source has compacted those away.
+    Searching(Search),
+    /// The last records that the source has left below them wait for the copy's.
+    Left(Vec<(i64, Record)>),
+    #[default]
+    Done,
 }
 
 impl Cursor {
@@ -93,7 +106,7 @@ impl Cursor {
             Some(found) if Some(found.epoch) < mark.batch_epoch => return Err(MirrorError::Diverged),
             _ => {}
         }
-        Ok(Cursor { mirror, mark, source_start: 0, goal: None, unconfirmed: Vec::new() })
+        Ok(Cursor { mirror, mark, source_start: 0, goal: None, comparison: Comparison::Done })
     }
 
     /// The link has known this partition since it was empty, so whatever its source lacks at the first look was missed.
@@ -104,12 +117,32 @@ impl Cursor {
     /// Nothing is copied until the source has shown the same at the offsets of the copy's last records. Epochs do not tell a
     /// source that came back from a snapshot, because it goes through the same ones again.
     pub fn expect_records(&mut self, last: Vec<(i64, Record)>) {
-        self.unconfirmed = last;
+        self.comparison = if last.is_empty() { Comparison::Done } else { Comparison::Copied(last) };
+    }
+
+    /// An offset up to which the caller must read the copy's last batch with records, for [`Cursor::compare_earlier`].
+    #[must_use]
+    pub fn earlier_offset(&self) -> Option<i64> {
+        let Comparison::Left(there) = &self.comparison else { return None };
+        there.last().map(|(offset, _)| *offset)
+    }
+
+    /// # Errors
+    /// If the source has other records at the offsets of these.
+    pub fn compare_earlier(&mut self, here: &[(i64, Record)]) -> Result<(), MirrorError> {
+        let Comparison::Left(there) = std::mem::take(&mut self.comparison) else { return Ok(()) };
+        if common(here, &there).any(|(own, other)| own != other) { Err(MirrorError::Diverged) } else { Ok(()) }
     }
 
     #[must_use]
     pub fn is_confirmed(&self) -> bool {
-        self.unconfirmed.is_empty()
+        matches!(self.comparison, Comparison::Done)
+    }
+
+    /// Whether it fetches earlier records, which say nothing of how far the copy is.
+    #[must_use]
+    pub fn is_searching(&self) -> bool {
+        matches!(self.comparison, Comparison::Searching(_))
     }
 
     #[must_use]
@@ -119,7 +152,11 @@ impl Cursor {
 
     #[must_use]
     pub fn fetch_offset(&self) -> i64 {
-        self.unconfirmed.last().map_or(self.mirror.end.max(self.source_start), |(offset, _)| *offset)
+        match &self.comparison {
+            Comparison::Copied(records) | Comparison::Left(records) => records[records.len() - 1].0,
+            Comparison::Searching(search) => search.fetch_offset(),
+            Comparison::Done => self.mirror.end.max(self.source_start),
+        }
     }
 
     /// Takes the answer to a fetch that was under way `during` that time. `tombstones_ms` is the `delete.retention.ms` of a
@@ -136,11 +173,19 @@ impl Cursor {
         let from = self.mirror.end;
         if fetched.is_damaged {
             // The link skips comparing records that the source cannot read. It may hold their last copy.
-            let was_compared = !std::mem::take(&mut self.unconfirmed).is_empty();
+            let was_compared = !matches!(std::mem::take(&mut self.comparison), Comparison::Done);
             return was_compared.then(Copied::default).ok_or(MirrorError::Unreadable(self.fetch_offset()));
         }
         if fetched.is_out_of_range && fetched.end < from {
             return Err(MirrorError::Truncated { from: fetched.end, end: from });
+        }
+        // The answers of a search begin anywhere, so nothing is copied from them.
+        if let Comparison::Searching(search) = &mut self.comparison {
+            if let Some(mut there) = search.take(fetched)? {
+                there.retain(|(offset, _)| *offset < from);
+                self.comparison = if there.is_empty() { Comparison::Done } else { Comparison::Left(there) };
+            }
+            return Ok(Copied::default());
         }
         self.confirm(fetched)?;
         if !self.is_confirmed() {
@@ -184,10 +229,11 @@ impl Cursor {
     }
 
     fn confirm(&mut self, fetched: &Fetched) -> Result<(), MirrorError> {
-        let Some(&(last, _)) = self.unconfirmed.last() else { return Ok(()) };
+        let Comparison::Copied(here) = &self.comparison else { return Ok(()) };
+        let last = self.fetch_offset();
         if last < fetched.start {
             // The source has deleted them, so there is nothing to compare.
-            self.unconfirmed.clear();
+            self.comparison = Comparison::Done;
             return Ok(());
         }
         if fetched.stable <= last {
@@ -200,14 +246,16 @@ impl Cursor {
         };
         // Compaction may have removed records on either side, so only those that both have are compared.
         let there = decode_batch(&fetched.records.slice(..header.bytes))?;
-        let differs = |(offset, record): &(i64, Record)| {
-            let here = self.unconfirmed.binary_search_by_key(offset, |(offset, _)| *offset);
-            here.is_ok_and(|place| header.is_control() || self.unconfirmed[place].1 != *record)
-        };
-        if there.iter().any(differs) {
+        if common(here, &there).any(|(own, other)| header.is_control() || own != other) {
             return Err(MirrorError::Diverged);
         }
-        self.unconfirmed.clear();
+        let earlier = fetched.start.max(self.mirror.start)..last;
+        let is_proved = common(here, &there).next().is_some() || planted(Plant::LinkTrustsCompactedEnd);
+        self.comparison = if is_proved || earlier.is_empty() {
+            Comparison::Done
+        } else {
+            Comparison::Searching(Search::within(earlier))
+        };
         Ok(())
     }
 
@@ -223,6 +271,14 @@ impl Cursor {
         self.mirror.mark = Some(mark);
         Some(MirrorRequest::Set(MirrorState::Following(mark)))
     }
+}
+
+/// The pairs of records with the same offset.
+fn common<'a>(here: &'a [(i64, Record)], there: &'a [(i64, Record)]) -> impl Iterator<Item = (&'a Record, &'a Record)> {
+    there.iter().filter_map(|(offset, record)| {
+        let place = here.binary_search_by_key(offset, |(offset, _)| *offset).ok()?;
+        Some((&here[place].1, record))
+    })
 }
 
 /// A consumer of committed records gets this from a fetch.
@@ -272,7 +328,7 @@ fn committed(fetched: &Fetched, from: i64) -> Result<Committed, MirrorError> {
     Ok(out)
 }
 
-fn checked_header(batches: &[u8]) -> Result<BatchHeader, MirrorError> {
+pub(super) fn checked_header(batches: &[u8]) -> Result<BatchHeader, MirrorError> {
     let header = BatchHeader::read(batches)?;
     if header.bytes > LARGE_BATCH_BYTES_MAX {
         return Err(BatchError::TooLarge { bytes: header.bytes, max: LARGE_BATCH_BYTES_MAX }.into());

@@ -1,6 +1,7 @@
 //! A mirror is a partition that copies one of another cluster, with every record at its own offset.
 
 mod cursor;
+mod search;
 pub mod source;
 #[cfg(test)]
 mod tests;

@@ -106,6 +106,30 @@ fn nothing_is_copied_until_the_source_has_shown_the_last_records_again() {
 }
 
 #[test]
+fn the_last_records_that_compaction_has_left_are_compared() {
+    // Each bit says whether the source still has that batch below the copy's last one, which begins at 12.
+    for (kept, batches_per_answer) in (0..64).flat_map(|kept| [(kept, 1), (kept, 9)]) {
+        let bases = Vec::from_iter((0..6).filter(|bit| kept >> bit & 1 == 1).map(|bit| 2 * bit).chain([14]));
+        let mut cursor = cursor(14);
+        cursor.expect_records(vec![(13, Record::default())]);
+        for _ in 0..10 {
+            let from = cursor.fetch_offset();
+            let answer = Vec::from_iter(bases.iter().copied().filter(|base| base + 1 >= from).take(batches_per_answer));
+            if !cursor.is_confirmed() && cursor.earlier_offset().is_none() {
+                assert!(take(&mut cursor, &fetched(0, &answer, 16), 0).unwrap().requests.is_empty());
+            }
+        }
+        let last_left = bases.iter().rev().nth(1).map(|base| base + 1);
+        assert_eq!((cursor.earlier_offset(), cursor.is_confirmed()), (last_left, last_left.is_none()), "{bases:?}");
+        if let Some(offset) = last_left {
+            let here = Record { value: (batches_per_answer == 1).then(|| "lost".into()), ..Record::default() };
+            let expected = if here.value.is_some() { Err(MirrorError::Diverged) } else { Ok(()) };
+            assert_eq!(cursor.compare_earlier(&[(offset, here)]), expected, "{bases:?}");
+        }
+    }
+}
+
+#[test]
 fn a_longer_log_without_the_copied_epoch_has_diverged() {
     let mirror = MirrorStatus {
         start: 0,

@@ -390,6 +390,52 @@ fn wait_made_anew(by: &Node, lost: &str) -> anyhow::Result<String> {
     })
 }
 
+/// The survivor is away while the last records and events are written, so it really lacks some.
+#[test]
+#[ignore = "part of the long suite"]
+fn a_cluster_of_five_outlives_two_of_the_three_replicas_of_its_topics() {
+    Folder::scenario("one-of-three", |folder| {
+        let mut cluster = Cluster::start(folder, 5)?;
+        let shell = testkit::tiers::shell(folder, &cluster);
+        shell.run("muster tier configure $PWD/store; muster topic create orders --replication-factor 3 $TIERED")?;
+        for topic in ["orders", "muster.events"] {
+            shell.soon_says(
+                &format!("muster topic reassign {topic} --partition 0 --to node1 --to node2 --to node3 --wait"),
+                "",
+            )?;
+        }
+        shell.run("muster topic produce orders kept")?;
+        shell.soon_says("offloaded orders", "true")?;
+        shell.soon_says("muster node can-restart node2", "")?;
+        cluster.nodes[1].kill()?;
+        for round in 2..4 {
+            shell.soon_says(
+                &format!("muster topic produce orders lost; muster topic create lost{round} --replication-factor 5"),
+                "",
+            )?;
+            shell.soon_says(&format!("tier orders '.offloaded_records >= {round}'"), "true")?;
+        }
+        cluster.nodes[0].kill()?;
+        cluster.nodes[2].kill()?;
+        cluster.nodes[1].start(&Start::Up)?;
+        let shell = shell.with(&format!("MUSTER_API={}; BROKERS={}", cluster.nodes[3].api, cluster.nodes[3].kafka));
+        shell.soon_says("muster node remove node1; muster node remove node3", "")?;
+        shell.fails("muster node wait node1 --timeout-s 1", "`muster node remove node1 --allow-data-loss`")?;
+        shell.fails("muster backup create --store $PWD/saved", "but incomplete: cannot save topic")?;
+        shell.soon_says(
+            "muster node remove node1 --allow-data-loss; muster node wait node1; muster node wait node3",
+            "has left",
+        )?;
+
+        shell.run("muster topic produce orders after; muster topic create later")?;
+        shell.soon_says("offloaded orders", "true")?;
+        shell.says("consume orders | xargs", "kept after")?;
+        shell
+            .soon_says("consume muster.events | grep -c -e partition.revived -e '\"later\"' | xargs test 2 -lt", "")?;
+        shell.soon_says("muster backup create --store $PWD/saved; muster status", "healthy")
+    });
+}
+
 #[test]
 fn the_survivor_of_two_goes_on_once_the_dead_one_is_removed() {
     Folder::scenario("one-of-two", |folder| {

@@ -228,7 +228,8 @@ impl<'a> Source<'a> {
         let (answer, ()) =
             tokio::try_join!(ask_network(&mut network, &halted), self.hand_over(&mut monitor, disks.len()))?;
         let FromRelay::Legacy(state) = answer else { return Err(unexpected().into()) };
-        *self.order.departure.lock() = Some(network);
+        let earlier = self.order.departure.lock().replace(network);
+        assert!(earlier.is_none(), "move {} hands its guest over twice", self.order.id);
         let remainder = Remainder {
             network: state,
             log_offset: self.order.guest.log_offset(),

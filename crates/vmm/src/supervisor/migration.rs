@@ -135,7 +135,8 @@ impl Supervisor {
     }
 
     pub(super) fn report_arrival(&mut self, pause: Option<Duration>) {
-        if let Some(Arrival { id, .. }) = self.moving.arrival.take() {
+        if let Some(Arrival { id, commit }) = self.moving.arrival.take() {
+            assert!(commit.is_none(), "the guest of move {id} runs here, and may still run on its source");
             let report = MigrationReport::Arrived { pause_ms: pause.map(|pause| pause.as_millis() as u64) };
             self.report(VmEventKind::Migration { id, report });
         }

@@ -175,6 +175,10 @@ impl Backups {
     ) -> Result<BTreeMap<String, SavedTopic>> {
         progress.begin("reading the offsets of consumer groups");
         let metadata = self.latest().await?;
+        let lost = metadata.partitions.values().find(|it| it.coordinates.is_some() && metadata.has_lost_majority(it));
+        if let Some(coordinator) = lost {
+            leave_out("the positions of some groups", coordinator, progress);
+        }
         let mut offsets = self.group_offsets(&metadata).await.map_err(|it| it.during("read the offsets of groups"))?;
         // A topic that was created meanwhile may hold the output for those offsets.
         let metadata = self.latest().await?;
@@ -185,6 +189,11 @@ impl Backups {
                 metadata.own_topic(name),
                 Some(OwnTopic::Console { .. } | OwnTopic::Samples { .. } | OwnTopic::Offsets | OwnTopic::History)
             ) {
+                continue;
+            }
+            let mut partitions = record.partitions.iter().filter_map(|group| metadata.partitions.get(group));
+            if let Some(lost) = partitions.find(|partition| metadata.has_lost_majority(partition)) {
+                leave_out(&format!("topic {name}"), lost, progress);
                 continue;
             }
             progress.begin(format!("saving topic {name}"));
@@ -286,6 +295,13 @@ impl Backups {
         let message = if reasons.is_empty() { "no node has it any more".to_owned() } else { reasons.join(", and ") };
         Err(Failure::new(code, message))
     }
+}
+
+/// The backup goes on without something that a group without a majority has, and fails at its end.
+fn leave_out(what: &str, lost: &metadata::PartitionRecord, progress: &Progress) {
+    let message = format!("cannot save {what}: {} has lost its majority", lost.title());
+    progress.flaw(message.clone());
+    progress.defer(Failure::new(ErrorCode::FailedPrecondition, message));
 }
 
 fn note_omissions(topic: &SavedTopic, progress: &Progress) {

@@ -43,7 +43,7 @@ impl Backups {
     /// Lists each consumer group with its coordinator.
     async fn groups(&self, metadata: &Metadata) -> Result<Vec<(GroupId, Listed)>> {
         let mut all = Vec::new();
-        for &coordinator in metadata.coordinators.get(&CoordinatorKind::ConsumerGroups).into_iter().flatten() {
+        for coordinator in coordinators(metadata, CoordinatorKind::ConsumerGroups) {
             match self.ask_coordinator(coordinator, GroupsRequest::List).await? {
                 GroupsReply::Listed(listed) => all.extend(listed.into_iter().map(|group| (coordinator, group))),
                 other => return Err(refusal(other)),
@@ -72,7 +72,7 @@ impl Backups {
 
     /// Waits for the transactions that are being committed. The offsets of one may count before its records have their marker.
     pub(super) async fn await_commits(&self, metadata: &Metadata) -> Result<()> {
-        for &coordinator in metadata.coordinators.get(&CoordinatorKind::Transactions).into_iter().flatten() {
+        for coordinator in coordinators(metadata, CoordinatorKind::Transactions) {
             let awaited = self.committing(coordinator).await?;
             let have_ended = async || match self.committing(coordinator).await?.intersection(&awaited).next() {
                 Some((id, _)) => {
@@ -169,6 +169,12 @@ impl Backups {
             other => Err(refusal(other).during(&format!("restore the offsets of group {group:?}"))),
         }
     }
+}
+
+/// The coordinators of a kind, without those that cannot answer until an operator acts.
+fn coordinators(metadata: &Metadata, kind: CoordinatorKind) -> Vec<GroupId> {
+    let is_lost = |group: &GroupId| metadata.partitions.get(group).is_some_and(|it| metadata.has_lost_majority(it));
+    metadata.coordinators.get(&kind).into_iter().flatten().copied().filter(|group| !is_lost(group)).collect()
 }
 
 fn refusal(reply: GroupsReply) -> Failure {

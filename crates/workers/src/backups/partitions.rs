@@ -4,8 +4,8 @@ use backup::Repository;
 use base::{ErrorCode, GroupId};
 use bytes::Bytes;
 use engine::{Acks, PartitionBatches, Produce, ReadPartition, Reply, Request};
+use stream::BatchHeader;
 use stream::restored::without_gaps;
-use stream::{BatchHeader, Isolation};
 
 use super::Backups;
 use super::contents::SavedPartition;
@@ -17,19 +17,12 @@ pub(super) const REQUEST_BYTES: usize = 1 << 20;
 const REQUEST_BATCHES_MAX: usize = 512;
 
 impl Backups {
-    pub(super) async fn read(
-        &self,
-        group: GroupId,
-        offset: i64,
-        bytes: usize,
-        isolation: Isolation,
-    ) -> Result<PartitionBatches> {
-        let read_committed = Some(isolation == Isolation::ReadCommitted);
-        self.read_as(ReadPartition { read_committed, ..ReadPartition::at(group, offset, bytes as u32) }).await
+    pub(super) async fn read_as(&self, read: ReadPartition) -> Result<PartitionBatches> {
+        self.retry(|| self.read_once(read)).await
     }
 
-    async fn read_as(&self, read: ReadPartition) -> Result<PartitionBatches> {
-        let attempt = async || match self.ask_once(read.group, Request::ReadPartition(read)).await {
+    pub(super) async fn read_once(&self, read: ReadPartition) -> Result<PartitionBatches> {
+        match self.ask_once(read.group, Request::ReadPartition(read)).await {
             Ok(Reply::PartitionBatches(read)) => Ok(read),
             Ok(_) => Err(Failure::unexpected_reply()),
             // Retention or compaction has replaced the file between the plan and the read.
@@ -37,8 +30,7 @@ impl Backups {
                 Err(Failure::new(ErrorCode::Busy, failure.message))
             }
             Err(failure) => Err(failure),
-        };
-        self.retry(attempt).await
+        }
     }
 
     /// The first offset that a partition has, and the one after its last. A leader that has been replaced would name too

@@ -287,13 +287,15 @@ impl<'a> Planner<'a> {
         self.nodes.iter().copied().find(|node| self.here.member_name(*node) == name)
     }
 
-    /// Volumes that shared a node do so again, as those of one VM must. A full node is avoided.
+    /// Volumes that shared a node do so again, as those of one VM must. A full node is avoided, unless a user is pinned to it.
     fn node_for(&self, volume: &VolumeRecord) -> NodeId {
         // The backup may have been made after only some of them had moved.
         let tied = volume.local_node().map(|_| self.saved.volumes_tied_to(volume));
+        let is_pinned = |it: &&VolumeRecord| self.saved.volume_claims(it.id).any(|(_, _, pinned)| pinned.is_some());
+        let stays = tied.iter().flatten().any(is_pinned);
         let volume = tied.into_iter().flatten().min_by_key(|it| it.id).unwrap_or(volume);
         let place = self.saved.nodes.keys().position(|node| *node == volume.node).unwrap_or(0);
-        let is_full = |node: &NodeId| self.here.unfitness(*node, Need::default()) == Some(Unfit::Full);
+        let is_full = |node: &NodeId| !stays && self.here.unfitness(*node, Need::default()) == Some(Unfit::Full);
         let in_turn = self.nodes.iter().cycle().skip(place).take(self.nodes.len()).copied();
         self.namesake(volume.node).into_iter().chain(in_turn).min_by_key(is_full).expect("some node is available")
     }

@@ -1,5 +1,7 @@
 //! The progress of long work, and its cancellation.
 
+use std::sync::atomic::AtomicBool;
+
 use base::ErrorCode;
 use parking_lot::Mutex;
 use ports::BackupStep;
@@ -17,6 +19,8 @@ pub(super) struct Progress {
     flaws: Mutex<Vec<String>>,
     /// The first of the failures that the work has gone on from.
     failure: Mutex<Option<Failure>>,
+    /// The store of tiered topics has not answered for as long as a backup waits.
+    pub has_waited_for_tier: AtomicBool,
     pub cancel: CancellationToken,
 }
 

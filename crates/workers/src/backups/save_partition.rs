@@ -1,11 +1,12 @@
 //! Saves the records of one partition. [`Export`] decides which.
 
 use std::ops::Range;
+use std::sync::atomic::Ordering;
 
 use backup::Writer;
 use base::simulation::{Plant, planted};
 use base::{ErrorCode, GroupId};
-use engine::{Reply, Request};
+use engine::{PartitionBatches, ReadPartition, Reply, Request};
 use stream::export::{Export, Fetched};
 use stream::{BatchHeader, Isolation};
 
@@ -39,6 +40,13 @@ impl Draft {
     }
 }
 
+/// What a read of a partition brings.
+enum Read {
+    Batches(PartitionBatches),
+    /// The tier's store does not answer, and only it has the records below this offset.
+    Offloaded(i64, Failure),
+}
+
 impl Backups {
     /// Saves every record that is committed by now.
     pub(super) async fn save_partition(
@@ -50,12 +58,12 @@ impl Backups {
     ) -> Result<SavedPartition> {
         let (mut start, end) = self.bounds(group).await?;
         let mut draft = match before {
-            Some(before) => self.reusable(writer, group, start..end, before).await?,
+            Some(before) => self.reusable(writer, group, start..end, before, progress).await?,
             None => Draft::default(),
         };
         let mut export = Export::new(start.max(draft.coverage.stable_below), end);
         while let Some((offset, isolation)) = export.next_read() {
-            let read = match self.read(group, offset, REQUEST_BYTES, isolation).await {
+            let read = match self.read(group, offset, REQUEST_BYTES, isolation, progress).await {
                 Err(failure) if failure.code == ErrorCode::Corrupt => {
                     let end = match self.retry(|| self.end_of_lost_object(group, offset)).await? {
                         Some(end) => {
@@ -67,7 +75,13 @@ impl Backups {
                     export.skip_to(end);
                     continue;
                 }
-                read => read?,
+                Err(failure) => return Err(failure),
+                Ok(Read::Offloaded(local_start, failure)) => {
+                    progress.defer(failure);
+                    export.skip_to(local_start);
+                    continue;
+                }
+                Ok(Read::Batches(read)) => read,
             };
             if read.batches.is_empty() && isolation == Isolation::ReadUncommitted && read.log_start_offset <= offset {
                 return Err(Failure::new(ErrorCode::Corrupt, format!("its records at offset {offset} cannot be read")));
@@ -111,12 +125,13 @@ impl Backups {
         group: GroupId,
         log: Range<i64>,
         before: &SavedPartition,
+        progress: &Progress,
     ) -> Result<Draft> {
         let mut draft = Draft::default();
         let fits = |it: &&Coverage| (before.start..it.stable_below).contains(&log.start) && it.stable_below <= log.end;
         let Some(coverage) = before.coverage.as_ref().filter(fits) else { return Ok(draft) };
         let Some((offset, crc)) = coverage.last_batch else { return Ok(draft) };
-        if !self.still_has(group, offset, crc).await? {
+        if !self.still_has(group, offset, crc, progress).await? {
             return Ok(draft);
         }
         // Records that were damaged are tried again: their file may have been put back.
@@ -135,19 +150,50 @@ impl Backups {
         Ok(draft)
     }
 
-    async fn still_has(&self, group: GroupId, offset: i64, crc: u32) -> Result<bool> {
-        let read = match self.read(group, offset, 1, Isolation::ReadUncommitted).await {
+    async fn still_has(&self, group: GroupId, offset: i64, crc: u32, progress: &Progress) -> Result<bool> {
+        let read = match self.read(group, offset, 1, Isolation::ReadUncommitted, progress).await {
             // The previous backup has the only sound copy of this batch.
             Err(failure) if failure.code == ErrorCode::Corrupt => return Ok(true),
-            read => read?,
+            Err(failure) => return Err(failure),
+            Ok(Read::Offloaded(..)) => return Ok(true),
+            Ok(Read::Batches(read)) => read,
         };
         let found = read.batches.first().map(|batch| BatchHeader::read(batch)).transpose()?;
         Ok(found.is_some_and(|header| header.base_offset == offset && header.crc == crc))
     }
 
+    /// A backup waits for the tier's store only once, and not again for each partition.
+    async fn read(
+        &self,
+        group: GroupId,
+        offset: i64,
+        bytes: usize,
+        isolation: Isolation,
+        progress: &Progress,
+    ) -> Result<Read> {
+        let read_committed = Some(isolation == Isolation::ReadCommitted);
+        let read = ReadPartition { read_committed, ..ReadPartition::at(group, offset, bytes as u32) };
+        let is_hasty = self.is_tiered(group) && progress.has_waited_for_tier.load(Ordering::Relaxed);
+        let failure = match if is_hasty { self.read_once(read).await } else { self.read_as(read).await } {
+            Err(failure) if failure.is_transient() && self.is_tiered(group) => failure,
+            outcome => return outcome.map(Read::Batches),
+        };
+        match self.tiers.local_start(group).await {
+            Ok(Some(local_start)) if offset < local_start => {
+                progress.has_waited_for_tier.store(true, Ordering::Relaxed);
+                Ok(Read::Offloaded(local_start, failure))
+            }
+            _ if is_hasty => self.read_as(read).await.map(Read::Batches),
+            _ => Err(failure),
+        }
+    }
+
+    fn is_tiered(&self, group: GroupId) -> bool {
+        self.context.metadata().topics_in_store().any(|topic| topic.partitions.contains(&group))
+    }
+
     async fn end_of_lost_object(&self, group: GroupId, offset: i64) -> Result<Option<i64>> {
-        let is_tiered = self.context.metadata().topics_in_store().any(|topic| topic.partitions.contains(&group));
-        if is_tiered && !planted(Plant::BackupEndsAtLostObject) {
+        if self.is_tiered(group) && !planted(Plant::BackupEndsAtLostObject) {
             self.tiers.end_of_loss(group, offset).await
         } else {
             Ok(None)

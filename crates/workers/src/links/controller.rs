@@ -138,7 +138,7 @@ impl Controller<'_> {
         let link = self.link;
         let began = link.context.now().mono;
         // The first round rarely sees a fetch that began during the promotion, so it never decides against it, however slow it is.
-        let mut may_refuse = false;
+        let mut may_refuse = planted(Plant::LinkRefusesAfterOneRound);
         loop {
             let mut reasons = link.copy_definitions().await;
             let state = link.context.metadata();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use auth::acl::{Acl, AclPermission, ResourceType};
+use auth::acl::{Acl, AclPermission, ResourceType, WILDCARD};
 use auth::limits::ACL_CHANGES_MAX;
 use base::limits::ELASTIC_REPLICATION_FACTOR;
 use metadata::Metadata;
@@ -126,6 +126,12 @@ impl Link {
         let is_adopted = |acl: &Acl| !denies(acl) && !link.acls.contains(acl);
         let mut added = Vec::from_iter(wanted.iter().filter(|acl| !here.contains(acl) || is_adopted(acl)).cloned());
         let mut removed = Vec::from_iter(link.acls.difference(&wanted).cloned());
+        if !takes_all {
+            let own = Vec::from_iter(state.topics.keys().filter(|name| state.link_of(name).is_none()));
+            let is_local = is_of_moved_application(&here, &wanted, &topics, &own);
+            added.retain(|acl| !is_local(acl));
+            removed.retain(|acl| !is_local(acl));
+        }
         // The unfit one may deny something, and without it the others would allow too much.
         added.retain(|acl| unfit.is_none() || denies(acl));
         // Those that deny come first, and go last.
@@ -138,6 +144,28 @@ impl Link {
             self.step(LinkStep::RemoveAcls(acls.to_vec())).await?;
         }
         unfit.map_or(Ok(()), |error| Err(error.into()))
+    }
+}
+
+/// Tells the ACLs that concern only this cluster's `own` topics or their users, and none of the `linked` ones. The source has no
+/// say in those: its operator may lock an application out there once it has moved here.
+fn is_of_moved_application<'a>(
+    here: &'a BTreeSet<Acl>,
+    there: &'a BTreeSet<Acl>,
+    linked: &'a [&String],
+    own: &'a [&String],
+) -> impl Fn(&Acl) -> bool + 'a {
+    let covers = |acl: &Acl, topics: &[&String]| {
+        acl.resource_type == ResourceType::Topic && topics.iter().any(|name| acl.covers(name))
+    };
+    let allows = |acl: &&Acl| acl.permission == AclPermission::Allow;
+    let staying =
+        BTreeSet::from_iter(here.union(there).filter(allows).filter(|acl| covers(acl, linked)).map(|acl| &acl.user));
+    let moved = BTreeSet::from_iter(here.iter().filter(allows).filter(|acl| covers(acl, own)).map(|acl| &acl.user));
+    let stays = move |user: &String| staying.contains(user) || staying.iter().any(|other| *other == WILDCARD);
+    move |acl| match acl.resource_type {
+        ResourceType::Topic => covers(acl, own) && !covers(acl, linked) && !stays(&acl.user),
+        _ => moved.contains(&acl.user) && !stays(&acl.user),
     }
 }
 
@@ -163,4 +191,42 @@ fn changed_settings(
         }
     }
     Ok(changes)
+}
+
+#[cfg(test)]
+mod tests {
+    use auth::acl::{AclOperation, PatternType};
+
+    use super::*;
+
+    #[test]
+    fn the_source_has_no_say_in_the_acls_of_an_application_that_has_moved() {
+        use AclPermission::{Allow, Deny};
+        use ResourceType::{Group, Topic};
+        let acl = |user: &str, permission, resource_type, name: &str| Acl {
+            user: user.into(),
+            resource_type,
+            name: name.into(),
+            pattern_type: PatternType::Literal,
+            operation: AclOperation::Read,
+            permission,
+            host: None,
+        };
+        let here = BTreeSet::from([acl("shop", Allow, Topic, "orders"), acl("admin", Allow, Topic, "*")]);
+        let there = BTreeSet::from([acl("mail", Allow, Topic, "mails")]);
+        let [mails, orders] = ["mails", "orders"].map(String::from);
+        let linked = [&mails];
+        let own = [&orders];
+        let is_local = is_of_moved_application(&here, &there, &linked, &own);
+        for (acl, expected) in [
+            (acl("shop", Allow, Group, "shop"), true),
+            (acl("shop", Deny, Topic, "orders"), true),
+            (acl("shop", Deny, Topic, "mails"), false),
+            (acl("mail", Allow, Group, "mail"), false),
+            // The link has brought the permission that this one limits.
+            (acl("admin", Deny, Topic, "orders"), false),
+        ] {
+            assert_eq!(is_local(&acl), expected, "{acl}");
+        }
+    }
 }

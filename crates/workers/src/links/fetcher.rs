@@ -153,16 +153,17 @@ impl Mirror<'_> {
             cursor.expect_all_records();
         }
         if !planted(Plant::LinkTrustsEqualEpoch) && !planted(Plant::LinkIgnoresEpochs) {
-            cursor.expect_records(self.last_records(&status).await?);
+            cursor.expect_records(self.last_records(status.start..status.end).await?);
         }
         Ok(cursor)
     }
 
-    /// The records of the mirror's last batch that has some.
-    async fn last_records(&self, status: &MirrorStatus) -> Result<Vec<(i64, Record)>> {
-        let (group, mut below) = (self.assignment.group, status.end);
+    /// The records of the mirror's last batch within these offsets that has some.
+    async fn last_records(&self, offsets: Range<i64>) -> Result<Vec<(i64, Record)>> {
+        let group = self.assignment.group;
+        let mut below = offsets.end;
         for _ in 0..EMPTY_BATCHES_MAX {
-            if below <= status.start {
+            if below <= offsets.start {
                 break;
             }
             let read = ReadPartition::at(group, below - 1, 1);
@@ -201,8 +202,10 @@ impl Mirror<'_> {
                 "the source cannot read the last copied records, so the link cannot tell whether it still has the same"
             );
         }
+        let was_searching = cursor.is_searching();
         let copied = cursor.take(&fetched, during, compaction.map(|rules| rules.delete_retention_ms));
-        let is_confirmed = cursor.is_confirmed();
+        let is_confirmed = cursor.is_confirmed() && !was_searching;
+        let earlier_offset = cursor.earlier_offset();
         let is_held = (fetched.stable..fetched.end).contains(&cursor.fetch_offset());
         let progress = Progress {
             end: cursor.end(),
@@ -216,7 +219,10 @@ impl Mirror<'_> {
             copied if copied.requests.is_empty() => self.report(progress),
             copied => self.unwritten = Some((copied, progress)),
         }
-        Ok(())
+        let Some(offset) = earlier_offset else { return Ok(()) };
+        let here = self.last_records(offset..offset + 1).await?;
+        let compared = self.cursor.as_mut().map_or(Ok(()), |cursor| cursor.compare_earlier(&here));
+        self.stop_if_final(compared).await
     }
 
     async fn write(&mut self) {

@@ -6,7 +6,6 @@ use std::ops::Range;
 
 use base::GroupId;
 use base::simulation::{Plant, planted};
-use engine::Target;
 use futures::{StreamExt, TryStreamExt};
 use stream::tier::{ObjectName, Piece, Tier, TierStatus};
 
@@ -101,14 +100,14 @@ impl Tiers {
             if inventory.check_off(&object, entry.bytes) {
                 continue;
             }
-            if status.is_outrun_by(&object, self.recovery()) && !planted(Plant::TierTakesNewerForOrphans) {
+            if status.is_outrun_by(&object, self.recovery(group)) && !planted(Plant::TierTakesNewerForOrphans) {
                 newer = newer.max(Some(object));
                 continue;
             }
             let may_be_listed = object.next > status.tier.start
                 && (planted(Plant::TierKeepsOrphans)
                     || walk.lost_pages.iter().any(|page| (page.base..page.next).contains(&object.base)));
-            if may_be_listed || !status.tier.rules_out(&object, status.term, self.recovery()) {
+            if may_be_listed || !status.tier.rules_out(&object, status.term, self.recovery(group)) {
                 continue;
             }
             if status.tier.is_on() && object.next > status.tier.end() {
@@ -133,16 +132,6 @@ impl Tiers {
             self.delete(orphans).await.and(deleted)
         };
         Ok(Audit { spared_below, rest: rest.await })
-    }
-
-    /// Fails if an object that was newer than the audit's status is newer than the present one too.
-    async fn judge_newer(&self, group: GroupId, mut newer: Option<ObjectName>) -> Result<()> {
-        if newer.is_some() {
-            let status = self.status(Target::Here, group).await?;
-            newer.take_if(|object| !status.is_outrun_by(object, self.recovery()));
-        }
-        self.led.lock().entry(group).or_default().newer_object = newer.map(|object| self.path(group, &object));
-        self.check_not_a_copy()
     }
 
     async fn first_missing(&self, group: GroupId, tier: &Tier, inventory: &Inventory) -> Result<Option<Piece>> {

@@ -3,8 +3,10 @@
 
 mod cache;
 mod collect;
+mod id_file;
 mod inventory;
 mod offload;
+mod old_copy;
 mod partition;
 mod purge;
 mod read;
@@ -17,6 +19,7 @@ use std::sync::Arc;
 use base::simulation::{Plant, planted};
 use base::{ClusterId, GroupId, Millis, Mono};
 use engine::{Reply, Request, Target};
+use metadata::tiers::NewerObject;
 use parking_lot::Mutex;
 use ports::{GetTierReport, ProbeTierStore, TierReport};
 use stream::tier::{ObjectName, Piece, TierRequest, TierStatus};
@@ -61,7 +64,7 @@ struct Condition {
     lost: Option<Piece>,
     pending_bytes: u64,
     /// This object shows that the node runs on an old copy of its data directory.
-    newer_object: Option<String>,
+    newer_object: Option<NewerObject>,
 }
 
 /// The folder with a partition's objects. A restored cluster has a new id, so it leaves those of the original alone.
@@ -119,6 +122,7 @@ impl Tiers {
     #[must_use]
     pub fn report(&self) -> TierReport {
         let read_problem = self.read_problem.lock().clone().filter(|(_, until)| self.after(0) < *until);
+        let newer_object = self.newer_object();
         let led = self.led.lock();
         let losses = led.iter().filter_map(|(group, it)| Some((*group, self.describe_loss(*group, it.lost.as_ref()?))));
         TierReport {
@@ -128,21 +132,11 @@ impl Tiers {
                 .clone()
                 .or_else(|| led.values().find_map(|it| it.problem.clone()))
                 .or(read_problem.map(|it| it.0)),
-            newer_object: led.values().find_map(|it| it.newer_object.clone()),
+            newer_object,
             losses: losses.take(LOSSES_REPORTED_MAX).collect(),
             pending_bytes: led.values().map(|it| it.pending_bytes).sum(),
             ..self.totals.lock().clone()
         }
-    }
-
-    /// Fails while the node must not change the store.
-    fn check_not_a_copy(&self) -> Result<()> {
-        if self.led.lock().values().any(|it| it.newer_object.is_some()) {
-            return Err(store::unfit(
-                "this node runs on an old copy of its data directory, and leaves the store alone",
-            ));
-        }
-        Ok(())
     }
 
     fn note_outcome(&self, group: GroupId, outcome: Result<()>) {
@@ -189,8 +183,11 @@ impl Tiers {
         format!("{}/{object}", self.folder(group))
     }
 
-    fn recovery(&self) -> u64 {
-        self.context.metadata().recovery.map_or(0, |id| u128::from_le_bytes(id.0) as u64)
+    /// Names the partition's history. After a recovery or a revival, the store may have objects that its log has lost.
+    fn recovery(&self, group: GroupId) -> u64 {
+        let state = self.context.metadata();
+        let revivals = state.partitions.get(&group).map_or(0, metadata::PartitionRecord::revivals);
+        state.recovery.map_or(0, |id| u128::from_le_bytes(id.0) as u64).wrapping_add(revivals.into())
     }
 
     fn random(&self) -> Result<u64> {

@@ -1,5 +1,7 @@
-//! Lets a partition delete its local copies of records, once their objects have just been seen in the store. Records whose
-//! object is lost are taken off the list instead, so that they are uploaded again.
+//! Lets a partition delete its local copies of records, once they have just been read back from the store. Records whose
+//! object is lost or altered are taken off the list instead, so that they are uploaded again.
+
+use std::ops::Range;
 
 use base::simulation::{Plant, planted};
 use base::{ClusterVersion, ErrorCode, GroupId, Millis};
@@ -11,7 +13,7 @@ use super::collect::Walk;
 use super::upload::Upload;
 use super::{ANSWER_WITHIN, Tiers};
 use crate::Result;
-use crate::limits::TIER_OBJECT_BYTES_MAX;
+use crate::limits::{TIER_OBJECT_BYTES_MAX, TIER_UPLOAD_BYTES_MAX};
 
 const STALLED_AFTER_INTERVALS: u64 = 12;
 
@@ -21,17 +23,21 @@ impl Tiers {
         let (Some(local), tier) = (status.local, &status.tier) else { return Ok(false) };
         let known_loss = self.led.lock().get(&group).and_then(|it| it.lost);
         let suspect = known_loss.filter(|lost| lost.next > local.start && lost.object.base < tier.end());
+        let below = match suspect {
+            None if local.start < local.expendable_below => {
+                self.end_of_page(group, tier, local.start).await?.min(local.expendable_below)
+            }
+            _ => local.expendable_below,
+        };
         let lost = match suspect {
             _ if planted(Plant::TierOffloadsUnseen) => None,
             Some(lost) => Some(lost),
-            None if local.start < local.expendable_below => {
-                self.first_lost(group, tier, local.start..local.expendable_below).await?
-            }
+            None if local.start < below => self.first_lost(group, tier, local.start..below).await?,
             None => return Ok(false),
         };
         match lost {
-            None if local.start < local.expendable_below => {
-                self.ask(group, TierRequest::Offload(local.expendable_below)).await?;
+            None if local.start < below => {
+                self.ask(group, TierRequest::Offload(below)).await?;
                 Ok(false)
             }
             // Otherwise the loss is only reported, and the records stay on the disks.
@@ -67,16 +73,53 @@ impl Tiers {
         false
     }
 
-    /// Reads the end of each object with some of these offsets. That finds one that is missing, truncated or replaced.
-    async fn first_lost(&self, group: GroupId, tier: &Tier, offsets: std::ops::Range<i64>) -> Result<Option<Piece>> {
-        let mut walk = Walk::new(self, group, tier, offsets);
+    /// The end of the lowest page with this offset. One round reads no further, so that uploads do not wait for a long backlog.
+    async fn end_of_page(&self, group: GroupId, tier: &Tier, offset: i64) -> Result<i64> {
+        let mut list = tier.pieces.clone();
+        let mut end = tier.end();
+        while let Some(page) = list.iter().copied().find(|piece| offset < piece.next).filter(Piece::is_page) {
+            end = page.next;
+            match self.download(group, page).await {
+                Err(failure) if failure.code == ErrorCode::Corrupt => break,
+                content => list = content?.list,
+            }
+        }
+        Ok(end)
+    }
+
+    /// Reads these offsets back, and returns the first object that is missing or altered.
+    async fn first_lost(&self, group: GroupId, tier: &Tier, offsets: Range<i64>) -> Result<Option<Piece>> {
+        let mut walk = Walk::new(self, group, tier, offsets.clone());
         let mut lost = Vec::new();
         while let Some(piece) = walk.next_piece().await? {
-            if !piece.is_page() && !self.is_readable(group, piece).await? {
+            if !piece.is_page() && !self.has_sound_blocks(group, piece, &offsets).await? {
                 lost.push(piece);
             }
         }
         Ok(lost.into_iter().chain(walk.lost_pages).min_by_key(|piece| piece.base))
+    }
+
+    /// Compares the hashes of an object's blocks that have some of these offsets. It reads them with one request.
+    async fn has_sound_blocks(&self, group: GroupId, object: Piece, offsets: &Range<i64>) -> Result<bool> {
+        let mut blocks = match self.download(group, object).await {
+            Err(failure) if failure.code == ErrorCode::Corrupt => return Ok(false),
+            content => content?.list,
+        };
+        blocks.retain(|block| offsets.start < block.next && block.base < offsets.end);
+        let Some((first, last)) = blocks.first().zip(blocks.last()).filter(|_| !planted(Plant::TierOffloadsAltered))
+        else {
+            return Ok(true);
+        };
+        let bytes = first.position..last.position + last.length;
+        let _memory = self.upload_bytes.acquire_many((bytes.end - bytes.start).min(TIER_UPLOAD_BYTES_MAX) as u32).await;
+        let files = self.files().await?;
+        let Some(stored) = self.fetch(&files, group, object, bytes.clone()).await? else { return Ok(false) };
+        let is_altered = move |block: &Piece| {
+            let start = (block.position - bytes.start) as usize;
+            stored.get(start..start + block.length as usize).is_none_or(|part| !files.is_intact(part, block.hash))
+        };
+        let altered = self.context.compute(move || blocks.into_iter().find(is_altered)).await?;
+        Ok(altered.map(|block| self.note_loss(group, block)).is_none())
     }
 
     async fn is_readable(&self, group: GroupId, piece: Piece) -> Result<bool> {

@@ -21,8 +21,9 @@ impl Tiers {
         let (mut late_until, mut off_since) = Default::default();
         loop {
             self.context.sleep(self.pace.tier_interval).await;
-            let outcome = self.purge_deleted(&mut late_until).await.and(self.release_disabled(&mut off_since).await);
-            self.note_outcome(GroupId::META, outcome);
+            let reviewed = self.keep_id_file().await.and(self.review_newer().await);
+            let purged = self.purge_deleted(&mut late_until).await.and(self.release_disabled(&mut off_since).await);
+            self.note_outcome(GroupId::META, purged.and(reviewed));
         }
     }
 
@@ -97,7 +98,7 @@ impl Tiers {
                 }
                 if state.tiers.store.is_some() {
                     // Tiering may be turned on again meanwhile, with later revisions.
-                    self.delete_where(group, |it| it.revision <= tier.revision || it.recovery != self.recovery())
+                    self.delete_where(group, |it| it.revision <= tier.revision || it.recovery != self.recovery(group))
                         .await?;
                 }
             }

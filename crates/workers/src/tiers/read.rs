@@ -1,8 +1,11 @@
 //! Finds batches in the tree of a partition's objects, and reads ahead of consumers.
 
+use std::ops::Range;
 use std::sync::Arc;
 
+use backup::TierFiles;
 use base::{ErrorCode, GroupId, Millis};
+use bytes::Bytes;
 use engine::Target;
 use futures::FutureExt;
 use parking_lot::Mutex;
@@ -48,6 +51,11 @@ impl Tiers {
             }
         }
         Ok(Block::default())
+    }
+
+    /// The first offset that a tiered partition has on its disks.
+    pub(crate) async fn local_start(&self, group: GroupId) -> Result<Option<i64>> {
+        Ok(self.status(Target::Leader(group), group).await?.local.map(|local| local.start))
     }
 
     /// The offset after the lost piece that has this offset. It is `None` if the records there can be read.
@@ -133,18 +141,30 @@ impl Tiers {
         })
     }
 
-    pub(super) async fn download(&self, group: GroupId, piece: Piece) -> Result<Content> {
-        let (files, path) = (self.files().await?, self.path(group, &piece.object));
-        let stored = self
-            .context
-            .timeout(DOWNLOAD_WITHIN, files.backend().get_range(&path, piece.position..piece.position + piece.length))
-            .await;
+    /// Reads a range of a piece's object. It is `None`, and noted as a loss, if the store lacks the object.
+    pub(super) async fn fetch(
+        &self,
+        files: &TierFiles,
+        group: GroupId,
+        piece: Piece,
+        bytes: Range<u64>,
+    ) -> Result<Option<Bytes>> {
+        let path = self.path(group, &piece.object);
+        let stored = self.context.timeout(DOWNLOAD_WITHIN, files.backend().get_range(&path, bytes)).await;
         let Some(stored) = stored.ok_or_else(|| unfit("the store does not answer"))?.map_err(failure)? else {
             // A directory that is not mounted has lost nothing.
             files.check().await.map_err(failure)?;
-            return Err(self.note_loss(group, piece));
+            self.note_loss(group, piece);
+            return Ok(None);
         };
         self.totals.lock().downloaded_bytes += stored.len() as u64;
+        Ok(Some(stored))
+    }
+
+    pub(super) async fn download(&self, group: GroupId, piece: Piece) -> Result<Content> {
+        let files = self.files().await?;
+        let stored = self.fetch(&files, group, piece, piece.position..piece.position + piece.length).await?;
+        let stored = stored.ok_or_else(|| self.note_loss(group, piece))?;
         let decode = move || {
             let plain = files.unpack(&stored, piece.hash)?;
             Some(match piece.is_block() {

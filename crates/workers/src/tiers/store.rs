@@ -81,7 +81,7 @@ impl Tiers {
         TierFiles::open(place, passphrase, store.id).await.map(Arc::new).map_err(failure)
     }
 
-    async fn open_once(&self, store: TierStore) -> Result<Arc<TierFiles>> {
+    pub(super) async fn open_once(&self, store: TierStore) -> Result<Arc<TierFiles>> {
         let mut opened = self.opened.lock().await;
         let is_valid = |it: &&Opened| it.access.store == store && self.context.now().mono < it.valid_until;
         if let Some(opened) = opened.as_ref().filter(is_valid) {
@@ -102,9 +102,16 @@ impl Tiers {
     }
 
     pub(super) async fn probe(&self, ProbeTierStore { store, sets_up }: ProbeTierStore) -> Result<u64> {
-        self.context.latest(super::ANSWER_WITHIN).await?;
+        let state = self.context.latest(super::ANSWER_WITHIN).await?;
         let mut access = self.access(store).await?;
-        if sets_up {
+        if sets_up && !state.is_store_replaceable() {
+            // A place that cannot be opened is named below.
+            if let Ok(place) =
+                self.ports.stores.open(access.store.location.clone(), access.options.clone(), false).await
+            {
+                self.put_back_id_file(&access.store, &place).await?;
+            }
+        } else if sets_up {
             let place = self.ports.stores.open(access.store.location.clone(), access.options.clone(), true).await?;
             access.store.id =
                 TierFiles::set_up(&place, access.passphrase.clone(), self.random()?).await.map_err(failure)?;
@@ -122,7 +129,7 @@ impl Tiers {
     /// Checks that a store in another place has the objects of the partitions that this node leads.
     async fn check_copy(&self, store: &TierStore, copy: &TierFiles) -> Result<()> {
         let state = self.context.metadata();
-        let is_elsewhere = |old: &TierStore| (&old.location, &old.endpoint) != (&store.location, &store.endpoint);
+        let is_elsewhere = |old: &TierStore| !old.is_at_place_of(store);
         // A copy is better than a store that is gone, and the audits name what it lacks.
         if !state.tiers.store.as_ref().is_some_and(is_elsewhere) || self.store_problem.lock().is_some() {
             return Ok(());

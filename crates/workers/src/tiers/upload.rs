@@ -33,6 +33,10 @@ pub(super) struct Upload<'a> {
 
 impl<'a> Upload<'a> {
     pub async fn new(tiers: &'a Tiers, group: GroupId, status: &'a TierStatus) -> Result<Upload<'a>> {
+        // An empty mount point would take a further copy of the same records in each round.
+        if let Some(problem) = tiers.store_problem.lock().clone() {
+            return Err(unfit(problem));
+        }
         let store_id = tiers.context.metadata().tiers.store.as_ref().map_or(0, |store| store.id);
         Ok(Upload {
             tiers,
@@ -119,6 +123,7 @@ impl<'a> Upload<'a> {
     /// Stores the object, and offers it to the partition.
     pub async fn finish(self, list: Vec<Piece>) -> Result<()> {
         let (tiers, group) = (self.tiers, self.group);
+        assert!(list.array_windows().all(|[one, next]| one.next == next.base), "an object would have a gap: {list:?}");
         let level = list.last().map_or(0, |last| last.level + 1);
         let piece = self.store(list, level).await?;
         tiers.ask(group, TierRequest::Add(Box::new(piece))).await
@@ -134,7 +139,7 @@ impl<'a> Upload<'a> {
             next: piece.next,
             revision: self.status.tier.revision,
             term: self.status.term,
-            recovery: tiers.recovery(),
+            recovery: tiers.recovery(group),
             attempt: tiers.random()?,
         };
         list.iter_mut().filter(|it| it.is_block()).for_each(|block| block.object = object);

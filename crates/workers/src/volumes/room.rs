@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use base::simulation::{Plant, planted};
 use base::{ErrorCode, GroupId, NodeId};
 use metadata::Metadata;
 use rpc::human::mebibytes;
@@ -23,7 +24,7 @@ pub(super) fn check(
     let nodes = state.partitions.get(&target).map(|record| record.nodes()).unwrap_or_default();
     let rooms = nodes.iter().filter_map(|node| Some((*node, seen.get(node)?.room_mib)));
     let lacking = Vec::from_iter(rooms.filter(|(_, room_mib)| *room_mib < needed_mib));
-    if lacking.is_empty() || 2 * lacking.len() < nodes.len() {
+    if lacking.is_empty() || 2 * lacking.len() < nodes.len() || planted(Plant::CopyIgnoresRoom) {
         return Ok(());
     }
     let each =

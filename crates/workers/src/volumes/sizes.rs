@@ -9,26 +9,42 @@ use metadata::Metadata;
 use crate::Context;
 use crate::ports::Volumes;
 
-/// A guest that was just adopted is not ready for calls.
-const ATTEMPTS_MAX: usize = 30;
-const PAUSE: Millis = Millis(1_000);
+/// A guest that was just adopted is not ready for calls, and one whose volume is stalled may not be for long.
+const PAUSE_MIN: Millis = Millis(1_000);
+const PAUSE_MAX: Millis = Millis(30_000);
+
+/// The size in MiB that the guests have seen, by the id of the volume.
+type Sizes = BTreeMap<u64, u64>;
 
 pub(super) async fn run(context: &Context, volumes: &dyn Volumes) {
-    let mut shown = BTreeMap::new();
+    let mut shown = Sizes::new();
+    let mut pause = PAUSE_MIN;
     loop {
-        context.until(|state| replicated(state).any(|volume| shown.get(&volume.id) != Some(&volume.size_mib))).await;
+        context.until(|state| replicated(state).any(|volume| !is_shown(&shown, volume))).await;
         let state = context.metadata();
-        for volume in replicated(&state).filter(|volume| shown.get(&volume.id) != Some(&volume.size_mib)) {
-            let users = running_users(context, &state, volume);
-            for _ in (0..ATTEMPTS_MAX).filter(|_| !users.is_empty()) {
-                if volumes.announce_size(&users, volume.id, volume.size_mib << 20).await {
-                    break;
-                }
-                context.sleep(PAUSE).await;
+        let earlier = std::mem::take(&mut shown);
+        for volume in replicated(&state) {
+            if is_shown(&earlier, volume) || show(context, volumes, &state, volume).await {
+                shown.insert(volume.id, volume.size_mib);
             }
         }
-        shown = replicated(&state).map(|volume| (volume.id, volume.size_mib)).collect();
+        if shown.len() == replicated(&state).count() {
+            pause = PAUSE_MIN;
+        } else {
+            context.sleep(pause).await;
+            pause = Millis(2 * pause.0).min(PAUSE_MAX);
+        }
     }
+}
+
+fn is_shown(shown: &Sizes, volume: &VolumeRecord) -> bool {
+    shown.get(&volume.id) == Some(&volume.size_mib)
+}
+
+/// Returns false if a guest on this host may not know the size yet.
+async fn show(context: &Context, volumes: &dyn Volumes, state: &Metadata, volume: &VolumeRecord) -> bool {
+    let users = running_users(context, state, volume);
+    users.is_empty() || volumes.announce_size(&users, volume.id, volume.size_mib << 20).await
 }
 
 fn replicated(state: &Metadata) -> impl Iterator<Item = &VolumeRecord> {

@@ -35,8 +35,10 @@ const FLOOD_TO: u64 = 256;
 const FLOOD_BLOCKS: u64 = 2;
 
 pub async fn run(client: Client) {
+    let tiny = client.some_member().filter(|_| client.fault("tiny disks", 300));
     while !client.lock().calm {
-        let room = [Room::Reserve, Room::None][client.below(2) as usize];
+        fill(&client, tiny, Room::Little);
+        let room = [Room::Little, Room::Reserve, Room::None][client.below(3) as usize];
         let filled = client.some_member().filter(|_| client.fault("disks filled by others", 500));
         fill(&client, filled, room);
         for _ in 0..client.below(80) {
@@ -44,7 +46,7 @@ pub async fn run(client: Client) {
                 client.pause(50, 50).await;
             }
         }
-        fill(&client, filled, Room::Plenty);
+        fill(&client, filled.into_iter().chain(tiny), Room::Plenty);
     }
     client.await_all_but(&[Workload::Crowding]).await;
     let nodes = client.with(|outside| running_members(outside));
@@ -59,6 +61,7 @@ pub async fn run(client: Client) {
     let group = operator.create(replicas).await;
     // Later, the volume has more data than a simulated segment takes in one entry.
     operator.take_a_snapshot(group).await;
+    operator.take_a_snapshot_without_room(group).await;
     operator.clean_up_on_full_hosts(group).await;
     operator.clean_up_beside_a_roomy_leader(group).await;
     if operator.nodes.len() > replicas {
@@ -195,6 +198,7 @@ impl Operator<'_> {
             Some(())
         };
         self.client.on_some_node(flood).await;
+        self.client.await_advice("volume_stalled", NAME, "restart its VM", |state| state.waits_for_space(group)).await;
         self.write_as_new_guest(group).await;
         self.free(others).await;
     }
@@ -217,6 +221,7 @@ impl Operator<'_> {
         let is_kept = |it: &metadata::ReplicaRecord| after.replicas.contains(it);
         let verdict = before.replicas.iter().all(is_kept).then_some(()).ok_or(format!("{before:?} became {after:?}"));
         self.client.with(|outside| outside.check(FAILED_ONES_STAY, verdict));
+        client.await_advice("volume_stalled", NAME, "work again", |_| true).await;
     }
 
     /// Returns the group's record once no replica is moving.
@@ -241,12 +246,27 @@ impl Operator<'_> {
             .await;
     }
 
+    async fn take_a_snapshot_without_room(&self, group: GroupId) {
+        let client = self.client;
+        self.at_rest(group).await;
+        fill(client, self.nodes.clone(), Room::Little);
+        client.command(Command::ChangeVolume { name: NAME.into(), change: VolumeChange::Snapshot(NAME.into()) }).await;
+        self.await_task().await;
+        let snapshot = client.state().volumes[NAME].snapshots.first().cloned();
+        let verdict = snapshot.map_or(Ok(()), |snapshot| Err(format!("{snapshot:?} takes the last room of its nodes")));
+        client.with(|outside| outside.check(ROOM, verdict));
+        self.free(self.nodes.clone()).await;
+    }
+
+    async fn await_task(&self) {
+        let busy = |state: &Metadata| state.volumes[NAME].task.as_ref().map(|task| format!("{task:?} does not end"));
+        self.client.eventually(TOGETHER, |outside| busy(&outside.state)).await;
+    }
+
     /// Repeats a command whenever the volume has no task, until that has left it as wanted.
     async fn change_until(&self, command: Command, is_done: impl Fn(&VolumeRecord) -> bool) {
         loop {
-            let busy =
-                |state: &Metadata| state.volumes[NAME].task.as_ref().map(|task| format!("{task:?} does not end"));
-            self.client.eventually(TOGETHER, |outside| busy(&outside.state)).await;
+            self.await_task().await;
             if is_done(&self.client.state().volumes[NAME]) {
                 return;
             }
@@ -275,7 +295,9 @@ impl Operator<'_> {
             client.with(|outside| outside.check(STAYS_PUT, verdict));
             client.count("moves of stalled guests refused");
         }
+        client.await_advice("volume_stalled", NAME, "free space", is_stalled).await;
         self.free(others).await;
+        client.await_cleared("volume_stalled", NAME).await;
     }
 
     async fn leave_a_full_node(&mut self, group: GroupId) {

@@ -15,7 +15,7 @@ use metadata::{Command, CoordinatorKind};
 use stream::mirror::MirrorRequest;
 use stream::{BatchHeader, Record};
 
-use self::source::{go_back, stop_clients, truncate, use_source};
+use self::source::{go_back, slow_down, stop_clients, truncate, use_source};
 use super::Client;
 use crate::background::twins::source::{GROUP, Kafka, Log, QUEUE, TOPIC, marker};
 use crate::check::background::links::{FINAL, NAMED, POSITIONS, PROGRESS, SAME_OFFSETS};
@@ -30,7 +30,8 @@ pub async fn run(client: Client) {
     while !client.is_closing() {
         client.with(|outside| {
             let restarts = outside.source.restarts;
-            outside.source = Kafka { logs: vec![Log::default(), Log::default()], has_members: true, restarts };
+            let logs = vec![Log::default(), Log::default()];
+            outside.source = Kafka { logs, has_members: true, restarts, is_slow: false };
         });
         client
             .reach(|state| state.links.is_empty().then(|| change(LinkChange::Create(Box::default(), String::new()))))
@@ -45,6 +46,7 @@ pub async fn run(client: Client) {
                 0..3 => truncate(&client).await,
                 3..6 => go_back(&client).await,
                 6..8 => queue::join(&client).await,
+                8 if client.chance(30) => slow_down(&client),
                 _ => {}
             }
             join(stop_clients(&client), promote(&client)).await;
@@ -110,6 +112,9 @@ async fn promote(client: &Client) {
         client.with(|outside| outside.awaited.insert(PROGRESS, format!("{link:?}")));
         if let Some(reason) = link.stops().next() {
             require(client, PROGRESS, reason.contains("in partition 0, the source has lost"), reason);
+            client
+                .await_advice("link_blocked", LINK, "link status", |state| state.links[LINK].stops().next().is_some())
+                .await;
             client.count("truncations noticed by links");
             client.with(|outside| outside.source.logs.iter_mut().for_each(|log| log.is_followed_from_birth = false));
             client.command(Command::DeleteTopic { name: TOPIC.into() }).await;

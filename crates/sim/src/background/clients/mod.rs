@@ -28,7 +28,7 @@ use engine::{Reply, Request};
 use futures::FutureExt;
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, join};
-use metadata::{Command, Metadata, NodeLifecycle};
+use metadata::{AlertKey, Command, Metadata, NodeLifecycle};
 use workers::ports::Node;
 
 pub use self::backups::restore_cluster;
@@ -37,6 +37,7 @@ pub use self::writers::VOLUME;
 use super::outside::{Outside, Shared};
 use super::process::ProcessHandle;
 use super::tasks::Tasks;
+use crate::check::background::alerts::NO_FALSE_COMFORT;
 use crate::{SimConfig, Workload};
 
 pub fn start(cfg: &SimConfig, outside: &Shared, tasks: &mut Tasks) {
@@ -170,6 +171,26 @@ impl Client {
 
     fn has_alert(&self, kind: &str, subject: &str) -> bool {
         self.state().alerts.keys().any(|key| key.kind == kind && key.subject == subject)
+    }
+
+    /// Waits for an alert whose remedy has `advice`, unless its cause ends first. The caller then follows that advice.
+    async fn await_advice(&self, kind: &str, subject: &str, advice: &str, holds: impl Fn(&Metadata) -> bool) {
+        let key = AlertKey { kind: kind.into(), subject: subject.into() };
+        let missing = |state: &Metadata| {
+            let remedy = state.alerts.get(&key).map(|record| &record.alert.remedy);
+            let is_advised = remedy.is_some_and(|remedy| remedy.contains(advice));
+            (holds(state) && !is_advised).then(|| format!("{key:?} should advise {advice:?}, and has {remedy:?}"))
+        };
+        self.eventually(NO_FALSE_COMFORT, |outside| missing(&outside.state)).await;
+        if self.has_alert(kind, subject) {
+            self.count("remedies of alerts read");
+        }
+    }
+
+    async fn await_cleared(&self, kind: &str, subject: &str) {
+        let key = AlertKey { kind: kind.into(), subject: subject.into() };
+        let left = |state: &Metadata| state.alerts.get(&key).map(|record| format!("{record:?} outlasts its remedy"));
+        self.eventually(NO_FALSE_COMFORT, |outside| left(&outside.state)).await;
     }
 
     /// Waits until the faults are over, and all workloads but these have finished.

@@ -18,6 +18,7 @@ use workers::tier_folder;
 use super::Client;
 use crate::Workload;
 use crate::background::outside::Outside;
+use crate::background::twins::ID_FILE;
 use crate::check::background::tiers::{NAMED, NO_ORPHANS, OWN_OBJECTS, READABLE, REPLACEABLE, RETENTION_BYTES, TOPIC};
 use crate::records::{self, Producer};
 
@@ -46,23 +47,23 @@ pub async fn run(client: Client, cluster: ClusterId) {
     join4(write(client, group), read, disturb_store(client), lose_objects(client, group, &folder)).await;
 
     client.eventually(NO_ORPHANS, |outside| surplus(outside, group, &folder)).await;
-    client.with(|outside| outside.awaited.insert(READABLE, "the store cannot be read".into()));
-    while compare(client, group).await.is_none() {
-        client.pause(50, 200).await;
-    }
-    client.with(|outside| outside.awaited.remove(READABLE));
+    await_readable(client, group).await;
     if client.chance(30) {
         meet_the_original(client, group, &folder).await;
     }
-    if client.chance(20) {
+    let has_topic = client.state().topics.contains_key(TOPIC);
+    if has_topic && client.chance(20) {
         back_up_without_an_object(client, group, &folder).await;
     }
-    if client.chance(50) {
+    if has_topic && client.chance(20) {
+        lose_the_id_file(client, group).await;
+    }
+    if has_topic && client.chance(50) {
         client.with(|outside| outside.tiered.entry(group).or_default().asked = i64::MAX);
         switch(client, false).await;
         client.eventually(NO_ORPHANS, |outside| outside.state.tiers.disabled.keys().next().cloned()).await;
     }
-    client.reach(|state| state.topics.contains_key(TOPIC).then(|| Command::DeleteTopic { name: TOPIC.into() })).await;
+    delete_topic(client).await;
     client
         .eventually(NO_ORPHANS, |outside| outside.store.names_in(&folder).first().map(|name| format!("{name} is left")))
         .await;
@@ -71,13 +72,48 @@ pub async fn run(client: Client, cluster: ClusterId) {
     });
 }
 
+async fn delete_topic(client: &Client) {
+    client.reach(|state| state.topics.contains_key(TOPIC).then(|| Command::DeleteTopic { name: TOPIC.into() })).await;
+}
+
+async fn await_readable(client: &Client, group: GroupId) {
+    client.with(|outside| outside.awaited.insert(READABLE, "the store cannot be read".into()));
+    while compare(client, group).await.is_none() {
+        client.pause(50, 200).await;
+    }
+    client.with(|outside| outside.awaited.remove(READABLE));
+}
+
+/// Does what `muster tier configure` does on the node that it asks. Returns the store's id.
+async fn probe(client: &Client, store: TierStore) -> Option<u64> {
+    let probe = ProbeTierStore { store, sets_up: true };
+    let id = client.on_some_node(|node| async move {
+        <dyn Hosts>::call(&node.services, node.id(), node.port.now().mono.plus(Millis(60_000)), probe).await
+    });
+    id.await?.ok()
+}
+
+/// A rule of the bucket expires its oldest file, and the operator does what the alert says.
+async fn lose_the_id_file(client: &Client, group: GroupId) {
+    client.await_all_but(&[Workload::Tiers, Workload::Crowding]).await;
+    let state = client.state();
+    let is_kept = state.tiers.id_file.is_some() && !state.is_store_replaceable();
+    let Some(store) = state.tiers.store.clone().filter(|_| is_kept) else { return };
+    client.lock().store.remove(ID_FILE);
+    client.acted("id files of stores lost");
+    let is_named =
+        |state: &Metadata| state.alerts.values().any(|it| it.alert.summary.contains("`muster tier configure`"));
+    client.eventually(NAMED, |outside| (!is_named(&outside.state)).then(|| "no alert names the way on".into())).await;
+    client.with(|outside| outside.awaited.insert(READABLE, "the store's id is not written back".into()));
+    while probe(client, store.clone()).await.is_none() {
+        client.pause(500, 1_000).await;
+    }
+    await_readable(client, group).await;
+}
+
 async fn set_up_store(client: &Client) {
     while client.state().tiers.store.is_none() {
-        let probe = ProbeTierStore { store: TierStore::default(), sets_up: true };
-        let id = client.on_some_node(|node| async move {
-            <dyn Hosts>::call(&node.services, node.id(), node.port.now().mono.plus(Millis(60_000)), probe).await
-        });
-        if let Some(Ok(id)) = id.await {
+        if let Some(id) = probe(client, TierStore::default()).await {
             client
                 .command(Command::ChangeTiers {
                     change: TierChange::Configure(Box::new(TierStore { id, ..TierStore::default() })),
@@ -105,9 +141,17 @@ async fn back_up_without_an_object(client: &Client, group: GroupId, folder: &str
         log.list.pieces.iter().rfind(|piece| log.start < piece.next && piece.next <= log.local_start).copied()
     });
     let Some(piece) = offloaded else { return };
-    client.lock().store.remove(&format!("{folder}/{}", piece.object));
+    let path = format!("{folder}/{}", piece.object);
+    let Some(object) = client.lock().store.remove(&path) else { return };
     super::backups::save_what_is_left(client).await;
     client.count("backups without a lost object");
+
+    let title = client.state().partitions[&group].title();
+    change_store(client).await;
+    client.await_advice("tier_object_lost", &title, "put the object back", |_| true).await;
+    client.lock().store.insert(path, object);
+    client.await_cleared("tier_object_lost", &title).await;
+    await_readable(client, group).await;
 }
 
 async fn switch(client: &Client, is_on: bool) {
@@ -156,7 +200,7 @@ async fn disturb_store(client: &Client) {
     }
 }
 
-/// Deletes objects whose records are on the disks. No node can know of a loss just after its look, so objects that were read stay.
+/// Deletes or alters objects whose records are on the disks. No node can know of a loss just after its look, so objects that were read stay.
 async fn lose_objects(client: &Client, group: GroupId, folder: &str) {
     while !client.is_closing() {
         client.pause(50, 300).await;
@@ -169,8 +213,15 @@ async fn lose_objects(client: &Client, group: GroupId, folder: &str) {
         if let Some(piece) = unseen
             && client.fault("objects lost", 50)
         {
+            let is_altered = !piece.is_page() && client.fault("objects altered", 500);
             client.with(|outside| {
-                outside.store.remove(&format!("{folder}/{}", piece.object));
+                let path = format!("{folder}/{}", piece.object);
+                // The list at the object's end stays sound.
+                if is_altered {
+                    outside.store.alter(&path, piece.position as usize);
+                } else {
+                    outside.store.remove(&path);
+                }
                 let log = outside.tiered.entry(group).or_default();
                 log.lost.push(piece);
                 log.has_had_losses = true;
@@ -196,14 +247,23 @@ async fn meet_the_original(client: &Client, group: GroupId, folder: &str) {
     client.acted("old copies of a cluster started");
     let is_named = |outside: &Outside| outside.state.alerts.values().any(|it| it.alert.summary.contains("old copy"));
     change_store(client).await;
+    let check_spared = |outside: &mut Outside| {
+        let deleted = paths.iter().find(|path| !outside.store.contains(path));
+        outside.check(OWN_OBJECTS, deleted.map_or(Ok(()), |path| Err(format!("{path} was the original's"))));
+    };
     client
         .eventually(NAMED, |outside| {
-            let deleted = paths.iter().find(|path| !outside.store.contains(path));
-            outside.check(OWN_OBJECTS, deleted.map_or(Ok(()), |path| Err(format!("{path} was the original's"))));
+            check_spared(outside);
             (!is_named(outside)).then(|| "no alert says that the cluster is a copy".to_owned())
         })
         .await;
-    client.with(|outside| paths.iter().for_each(|path| outside.store.remove(path)));
+    if client.state().cluster_version >= ClusterVersion::V6 && client.chance(40) {
+        delete_topic(client).await;
+        client.pause(1_000, 1_000).await;
+        client.with(check_spared);
+        client.acted("topics deleted on an old copy");
+    }
+    client.with(|outside| paths.iter().for_each(|path| drop(outside.store.remove(path))));
     client.eventually(NAMED, |outside| is_named(outside).then(|| "the alert outlasts its cause".to_owned())).await;
 }
 

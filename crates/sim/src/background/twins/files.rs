@@ -29,6 +29,8 @@ pub struct Host {
 pub enum Room {
     #[default]
     Plenty,
+    /// Enough for guests' writes, but not for a copy of a volume.
+    Little,
     /// Only the part of the reserve that is lent.
     Reserve,
     None,
@@ -38,6 +40,7 @@ impl Room {
     pub fn free_bytes(self) -> u64 {
         match self {
             Room::Plenty => 1 << 40,
+            Room::Little => volume::limits::RESERVE_BYTES + (8 << 20),
             Room::Reserve => volume::limits::RESERVE_BYTES - 1,
             Room::None => volume::limits::RESERVE_BYTES_MIN - 1,
         }

@@ -28,6 +28,10 @@ impl workers::ports::Gauges for Gauges {
         Ok(own.map(|it| (it.group, ReplicaCounters { bytes: bytes(), ..Default::default() })).collect())
     }
 
+    async fn read_volume_space(&self) -> Result<u64> {
+        Ok(self.read().await?.disk_free_bytes)
+    }
+
     async fn read(&self) -> Result<Reading> {
         self.0.pause(0, if self.0.fault("readings delayed", 30) { 3_000 } else { 3 }).await;
         if self.0.fault("readings failed", 30) {

@@ -20,7 +20,7 @@ use workers::ports::Ports;
 pub use self::erlang::ErlangNodes;
 pub use self::files::{Host, Room, SparseFile};
 pub use self::secrets::sealed;
-pub use self::store::StoreFiles;
+pub use self::store::{ID_FILE, StoreFiles};
 use super::outside::Shared;
 use super::process::Port;
 

@@ -28,6 +28,8 @@ pub struct Kafka {
     pub logs: Vec<Log>,
     pub has_members: bool,
     pub restarts: u64,
+    /// A round over its groups takes longer than a promotion waits.
+    pub is_slow: bool,
 }
 
 #[derive(Clone, Default)]
@@ -219,6 +221,9 @@ impl workers::ports::Source for Source {
     }
 
     async fn configured_groups(&self) -> SourceResult<Vec<String>> {
+        if self.0.with(|outside| outside.source.is_slow) {
+            self.0.pause(10_000, 10_500).await;
+        }
         self.ask(|_| vec![QUEUE.into(), "not-started".into()]).await
     }
 

@@ -16,6 +16,7 @@ use stream::tier::ObjectName;
 
 use crate::background::outside::Shared;
 
+pub const ID_FILE: &str = "muster-tiers.json";
 const NAME: &str = "the simulated store";
 
 #[derive(Default)]
@@ -37,8 +38,16 @@ impl StoreFiles {
         self.files.insert(path, StoredFile { data: data.into(), modified_ms: 0 });
     }
 
-    pub fn remove(&mut self, path: &str) {
-        self.files.remove(path);
+    /// Returns what the file held.
+    pub fn remove(&mut self, path: &str) -> Option<Vec<u8>> {
+        self.files.remove(path).map(|file| file.data.to_vec())
+    }
+
+    /// Overwrites the first bytes of a file.
+    pub fn alter(&mut self, path: &str, bytes: usize) {
+        if let Some(file) = self.files.get_mut(path) {
+            file.data = file.data.iter().enumerate().map(|(at, byte)| if at < bytes { 0xaa } else { *byte }).collect();
+        }
     }
 
     pub fn contains(&self, path: &str) -> bool {
@@ -111,7 +120,7 @@ impl Bucket {
 impl Backend for Bucket {
     fn get<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Bytes>>> {
         // Without this file, a node takes the store of tiers for an empty mount point.
-        let is_hidden = path == "muster-tiers.json" && self.0.lock().host(self.1).lacks_store;
+        let is_hidden = path == ID_FILE && self.0.lock().host(self.1).lacks_store;
         let get =
             move |store: &mut StoreFiles, _| store.files.get(path).filter(|_| !is_hidden).map(|file| file.data.clone());
         self.request("read from", get).boxed()

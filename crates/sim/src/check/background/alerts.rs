@@ -7,6 +7,7 @@ use metadata::{AlertKey, Metadata};
 use serde_json::Value;
 
 pub const ONCE: &str = "each alert is announced once";
+pub const NO_FALSE_COMFORT: &str = "an alert names what does not work, and its remedy helps";
 /// The kind of alert for a full disk.
 pub const DISK: &str = "disk_filling";
 

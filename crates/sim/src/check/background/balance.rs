@@ -35,8 +35,9 @@ impl Balance {
         self.last_move = now;
         let is_tiered = before.topics.get(&old.topic).is_some_and(metadata::TopicRecord::is_tiered);
         let lacks_store = |node| is_tiered && before.conditions.get(&node).is_some_and(|it| it.lacks_store);
+        let new_leader = wanted.to.first().copied().filter(|node| wanted.from.first() != Some(node));
         if old.assignment.is_some()
-            || wanted.arrivals().any(lacks_store)
+            || wanted.arrivals().chain(new_leader).any(lacks_store)
             || crowds(after, &wanted.to) > crowds(after, &old.nodes())
         {
             return Err(format!("{wanted:?} moves {old:?}"));

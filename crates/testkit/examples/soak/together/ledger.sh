@@ -74,3 +74,4 @@ compare() {
 }
 
 compare_queue() { cut -d' ' -f1 worked | has_all mails && echo all there; }
+queue_starts() { muster group describe workers -o json | jq -ce '[.partitions[].offset]'; }

@@ -49,6 +49,8 @@ pub fn run(options: &Options, figures: &mut Figures) {
         shell.soon_says("compare; compare_queue", "all there")?;
         shell.run("touch worker.stop")?;
         worker.wait(PATIENCE)?;
+        shell.soon_says("muster tier status -o json | jq '.topics[0].offloaded_records > 0'", "true")?;
+        shell.soon_says("queue_starts >queue-before; muster group describe workers -o json | jq -c [.lag]", "[0]")?;
         shell.soon_says("muster link promote old; muster backup schedule --off", "")?;
         shell.soon_says("muster backup create --store $PWD/backups", "")?;
         shell.soon_says("muster status -o json | jq -c .alerts", "[]")?;
@@ -88,6 +90,6 @@ fn restore(shell: &Shell) {
         let cluster = Cluster::start(folder, 3)?;
         point_at(shell, &cluster)?;
         shell.run("muster backup restore latest --store $PWD/backups; muster vm start db")?;
-        shell.soon_says("compare; echo all there", "all there")
+        shell.soon_says("compare; queue_starts | cmp - queue-before; echo all there", "all there")
     });
 }

@@ -52,7 +52,12 @@ fn a_promoted_copy_has_the_same_offsets_positions_and_schemas() {
         shell.run("muster link promote old && muster link delete old && echo later | kcat -b $NEW -P -t orders")?;
         shell.says("kcat -b $NEW -q -e -f '%o ' -G billing orders", "25 26 27 28 29 30 31 44 ")?;
         shell.says("muster export", "retention.ms")?;
-        shell.says("curl -fsS $TO/subjects/a%2Fb/versions $TO/schemas/ids/1/schema", "[2]\"int\"")
+        shell.says("curl -fsS $TO/subjects/a%2Fb/versions $TO/schemas/ids/1/schema", "[2]\"int\"")?;
+        // Another link may still bring the source's next ids.
+        shell.says(
+            r#"curl -fsS $TO/subjects/own/versions -H 'content-type: application/json' -d '{"schema": "\"string\""}'"#,
+            ":2000001",
+        )
     });
 }
 
@@ -75,7 +80,7 @@ fn a_forced_promotion_keeps_a_new_queue_and_spares_the_ids_of_schemas() {
         shell.run("muster link promote old --force; client $NEW share mailers mails 6")?;
         shell.says(
             r#"curl -fsS $MUSTER_API/schema-registry/subjects/a/versions -H 'content-type: application/json' -d '{"schema": "\"int\""}'"#,
-            ":1000001",
+            ":2000001",
         )
     });
 }

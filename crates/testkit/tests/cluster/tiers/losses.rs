@@ -122,3 +122,49 @@ fn a_lost_object_is_uploaded_again_from_the_disks_or_else_left_out_of_backups() 
             .map(drop)
     });
 }
+
+#[test]
+#[ignore = "part of the long suite"]
+fn an_altered_object_and_a_deleted_id_file_cost_no_record() {
+    Folder::scenario("tiers-altered", |folder| {
+        let mut cluster = Cluster::start(folder, 1)?;
+        let shell = shell(folder, &cluster)?.with("STORE=\"$PWD/store --passphrase-secret pass\"");
+        shell.run(
+            "echo 'a long passphrase' | muster secret put pass -; muster tier configure $STORE
+            muster topic create orders --config remote.storage.enable=true --config segment.ms=1000
+            fill orders 2; dump orders > expected",
+        )?;
+        shell.soon_says("tier orders '.pending_bytes == 0 and .stored_bytes > 0'", "true")?;
+        shell.run(
+            "echo altered | dd of=$(ls store/tiers/*/*/0* | head -1) bs=1 seek=500 conv=notrunc
+            muster topic configure orders $TIERED",
+        )?;
+        shell.soon_says("offloaded orders", "true")?;
+
+        shell.run("rm store/muster-tiers.json")?;
+        restart(&mut cluster.nodes[0])?;
+        shell.soon_says("muster tier status", "`muster tier configure` with the present settings")?;
+        // An empty mount point gets no such file.
+        shell.fails("{ mv store away; mkdir store; muster tier configure $STORE; }", "lacks the file")?;
+        shell.run("rmdir store; mv away store; muster tier configure $STORE; dump orders | cmp - expected").map(drop)
+    });
+}
+
+#[test]
+#[ignore = "part of the long suite"]
+fn a_backup_saves_the_rest_while_the_store_is_away() {
+    Folder::scenario("tiers-away", |folder| {
+        let mut cluster = Cluster::start(folder, 1)?;
+        let shell = shell(folder, &cluster)?;
+        shell.run(
+            "muster tier configure $PWD/store; muster topic create other; fill other 1
+            muster topic create orders --partitions 3 $TIERED; fill orders 1 -K '\t'",
+        )?;
+        shell.soon_says("offloaded orders", "true")?;
+        shell.run("mv store away; echo recent | kcat -b $BROKERS -P -t orders")?;
+        restart(&mut cluster.nodes[0])?;
+        shell.fails("muster backup create --store $PWD/saved", "incomplete")?;
+        shell.run("mv away store; for topic in other orders; do muster backup restore latest --store $PWD/saved --topic $topic --as $topic-2; done")?;
+        shell.says("dump other > whole; dump other-2 | cmp - whole; consume orders-2", "recent")
+    });
+}

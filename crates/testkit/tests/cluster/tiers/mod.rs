@@ -1,5 +1,6 @@
 //! Tiered storage in a directory and in SeaweedFS.
 
+mod departures;
 mod large;
 mod losses;
 mod outage;

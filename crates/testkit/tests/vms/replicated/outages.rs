@@ -1,8 +1,8 @@
 //! Hosts of a replicated volume are shut down, lost, away, or set back.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use testkit::volumes::{await_host, await_whole};
-use testkit::{Cluster, Folder, Shell, Signal, Start};
+use testkit::{Cluster, Enclave, Folder, Network, Shell, Signal, Start, muster_binary, wait_until};
 
 use crate::witness::PATIENCE;
 
@@ -33,6 +33,55 @@ fn unsynced_files_outlast_a_shutdown_of_all_hosts() {
 
 #[test]
 #[ignore = "part of the vms suite"]
+fn a_guest_whose_host_shuts_down_last_is_named_as_unclean() {
+    Folder::scenario("in-turn", |folder| {
+        let (mut cluster, shell) = start(folder, 3, "--node node1 --stop-grace 1s")?;
+        shell.soon_says("muster node can-restart node1; guest 'seq 5000 >/data/report'", "")?;
+        for node in cluster.nodes.iter_mut().rev() {
+            node.signal(Signal::Interrupt)?;
+            node.wait_for_end(PATIENCE)?;
+        }
+        cluster.nodes.iter_mut().try_for_each(|node| node.start(&Start::Up))?;
+        shell.soon_says("muster vm history db", "unclean-shutdown")
+    });
+}
+
+#[test]
+#[ignore = "part of the vms suite"]
+fn ctrl_c_of_a_development_cluster_waits_for_a_slow_guest() {
+    // It takes longer than a node without guests gets for its stop.
+    const PROGRAM: &str =
+        "trap 'sleep 12; echo saved >/data/state; exit' TERM; touch /tmp/ready; while :; do sleep 1; done";
+    Folder::scenario("dev-guest", |folder| {
+        // The development cluster has no network, so another one fetches the kernel.
+        drop(start(folder, 2, "")?);
+        let dev =
+            || Enclave::start(Network::Loopback, &["dev", "--nodes", "3", "--data-dir", "dev"], "dev", folder.path());
+        let insist = |enclave: &Enclave, arguments: &[&str]| {
+            let muster = muster_binary()?.display().to_string();
+            wait_until(PATIENCE, &arguments.join(" "), || {
+                let ended = enclave.run(&muster, arguments)?;
+                ensure!(ended.status.success(), "{}", ended.text());
+                Ok(ended.text())
+            })
+        };
+        let enclave = dev()?;
+        insist(&enclave, &["node", "can-restart", "node3"])?;
+        insist(&enclave, &["volume", "create", "data", "--size", "64M", "--replicas", "3"])?;
+        let create = ["vm", "create", "db", "--volume", "data:/data", "--stop-grace", "60s", "--", "sh", "-c", PROGRAM];
+        insist(&enclave, &create)?;
+        insist(&enclave, &["exec", "db", "--", "ls", "/tmp/ready"])?;
+        let said = enclave.interrupt()?.text();
+        ensure!(!said.contains("is killed"), "{said}");
+
+        let state = insist(&dev()?, &["exec", "db", "--", "cat", "/data/state"])?;
+        ensure!(state.contains("saved"), "the file has {state:?}");
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "part of the vms suite"]
 fn one_of_two_replicas_goes_on_once_the_other_host_is_removed() {
     Folder::scenario("one-of-two", |folder| {
         let (mut cluster, shell) = start(folder, 2, "--node node1")?;
@@ -43,6 +92,29 @@ fn one_of_two_replicas_goes_on_once_the_other_host_is_removed() {
             "guest 'echo after >>/data/file; sync; echo 3 >/proc/sys/vm/drop_caches; cat /data/file'",
             "before\nafter",
         )
+    });
+}
+
+#[test]
+#[ignore = "part of the vms suite"]
+fn one_of_three_replicas_goes_on_if_the_operator_accepts_a_loss() {
+    Folder::scenario("one-of-three", |folder| {
+        let mut cluster = Cluster::start(folder, 5)?;
+        let shell = Shell::new(folder, &cluster.nodes[0]).with(FUNCTIONS);
+        shell.run("muster volume create data --size 64M --replicas 3")?;
+        let volume = await_whole(&cluster, "data")?;
+        let holders = volume["nodes"].as_array().into_iter().flatten().filter_map(|name| name.as_str());
+        let lost = Vec::from_iter(holders.filter(|name| *name != "node1").take(2));
+        shell.run("muster vm create db --node node1 --volume data:/data --stop-grace 1s --wait; guest 'seq 5000 >/data/file; sync'")?;
+        shell.soon_says("muster volume snapshot data before; muster node can-restart node1", "")?;
+        cluster.nodes.iter_mut().filter(|node| lost.contains(&&*node.name)).try_for_each(|node| node.kill_machine())?;
+        shell.soon_says(&format!("muster node remove {}; muster node remove {}", lost[0], lost[1]), "")?;
+        let accept = format!("muster node remove {} --allow-data-loss", lost[0]);
+        shell.fails(&accept, "VM db uses it")?;
+        shell.soon_says(&format!("muster vm stop db; {accept} --wait"), "has left")?;
+        await_whole(&cluster, "data")?;
+        shell.says("muster vm start db; muster vm wait db; guest 'wc -l </data/file'", "5000")?;
+        shell.run("muster volume clone data earlier --snapshot before").map(drop)
     });
 }
 

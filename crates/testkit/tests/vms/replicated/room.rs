@@ -83,14 +83,57 @@ fn a_volume_that_has_filled_its_hosts_is_cleaned_after_a_restart() {
 
 #[test]
 #[ignore = "part of the vms suite"]
+fn a_replica_that_has_not_fit_is_not_built_there_again() {
+    Folder::scenario("misfit", |folder| {
+        let (_disks, _cluster, shell) = start(folder, 3)?;
+        shell.run(
+            "leave node3 -300; muster volume create data --size 200M --replicas 2
+            muster vm create db --node node1 --volume data:/data --wait; guest 'head -c 110000000 /dev/zero | tr \\\\0 x >/data/file; sync'
+            rm disk-node3/filler; leave node3 80",
+        )?;
+        let shell = shell.with("copies() { muster volume inspect data -o json | jq -c '[.copies[].node] | sort'; }");
+        shell.run("muster node drain node2")?;
+        shell.soon_says("copies", "node3")?;
+        shell.soon_says("copies", r#"["node1","node2"]"#)?;
+        shell
+            .says("muster node wait node2; for look in $(seq 50); do copies; done | grep -c node3 || true", "\n0\n")?;
+        shell.run("rm disk-node3/filler")?;
+        shell.soon_says("copies", r#"["node1","node3"]"#)
+    });
+}
+
+#[test]
+#[ignore = "part of the vms suite"]
+fn a_move_is_aborted_when_its_guests_volume_stalls() {
+    Folder::scenario("stall-in-move", |folder| {
+        let (_disks, _cluster, shell) = start(folder, 3)?;
+        shell.run(
+            "muster volume create data --replicas 3; muster vm create db --volume data:/data --stop-grace 1s --wait
+            muster cluster configure --config vm.move.rate.bytes=1048576; muster vm move db
+            for node in node1 node2 node3; do leave $node 5; done
+            guest 'dd if=/dev/zero of=/data/new.log bs=1M count=12 conv=fsync >/dev/null 2>&1 &'",
+        )?;
+        shell.soon_says("muster vm inspect db", "volume data is stalled")?;
+        shell.run("rm disk-*/filler")?;
+        shell.soon_says("guest 'sync; wc -c </data/new.log'", "12582912")
+    });
+}
+
+#[test]
+#[ignore = "part of the vms suite"]
 fn a_restore_avoids_a_host_that_has_just_been_filled() {
     Folder::scenario("restore-room", |folder| {
         let (_disks, _cluster, shell) = start(folder, 2)?;
         shell.run(
-            "muster volume create data --node node2; muster backup create --store $PWD/saved
+            "muster volume create data --node node2; muster volume create tied --node node2
+            muster vm create db --node node2 --volume tied:/data --wait; muster backup create --store $PWD/saved
+            muster vm delete db; muster vm wait db --until gone; muster volume delete tied
             leave node2 -440; muster backup restore latest --store $PWD/saved --volume data --as old",
         )?;
-        shell.says("muster volume inspect old", "node1")
+        shell.says("muster volume inspect old", "node1")?;
+        // A VM that is pinned to the full host needs its volume there.
+        shell.run("rm disk-node2/filler; leave node2 -200")?;
+        shell.says("muster backup restore latest --store $PWD/saved --vm db; muster volume inspect tied", "node2")
     });
 }
 

@@ -47,12 +47,17 @@ pub async fn go_back(client: &Client) {
         let log = &mut outside.source.logs[0];
         PRODUCERS.into_iter().for_each(|producer| log.end_transaction(producer, true));
         let snapshot = log.clone();
-        log.write(2, None);
+        (0..2).for_each(|_| log.write(2, None));
         snapshot
     });
     client.pause(0, 2_000).await;
     snapshot.history += 1;
-    (0..client.below(4)).for_each(|_| snapshot.write(2, None));
+    let batches = client.below(5);
+    (0..batches).for_each(|_| snapshot.write(2, None));
+    // The second of them may be where the copy ends.
+    if batches > 2 && client.chance(60) {
+        snapshot.compact(batches as usize - 3);
+    }
     client.with(|outside| {
         outside.source.logs[0] = snapshot;
         outside.source.restarts += 1;
@@ -74,6 +79,11 @@ pub async fn truncate(client: &Client) {
         log.write(1, None);
         log.write(1, None);
     });
+}
+
+pub fn slow_down(client: &Client) {
+    client.with(|outside| outside.source.is_slow = true);
+    client.acted("slow sources");
 }
 
 /// The producers have stopped, but their transactions and the group end only while the promotion is tried.
