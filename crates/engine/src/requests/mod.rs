@@ -532,7 +532,7 @@ impl NodeCore {
             return;
         }
         match outcome {
-            Err(failure) if may_retry(pending, &failure) => {
+            Err(failure) if may_retry(pending, &failure, &self.replicas.metadata) => {
                 if failure.code == ErrorCode::NotLeader
                     && let Target::Leader(group) = pending.target
                     && let Wait::Forwarded { to, .. } = pending.wait

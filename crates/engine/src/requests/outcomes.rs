@@ -2,14 +2,16 @@
 
 use base::ErrorCode;
 use base::simulation::{Plant, planted};
-use metadata::CommandResult;
+use bytes::Bytes;
+use metadata::{CommandResult, Metadata};
 
 use super::{Client, Pending};
+use crate::controllers::outbox;
 use crate::errors::error;
 use crate::{Outcome, Produce, Reply, Request, RequestError, Target};
 
 /// Whether a failed request can be tried again without a risk of doing it twice.
-pub(super) fn may_retry(pending: &Pending, failure: &RequestError) -> bool {
+pub(super) fn may_retry(pending: &Pending, failure: &RequestError, metadata: &Metadata) -> bool {
     if !matches!(pending.target, Target::Leader(_)) {
         return false;
     }
@@ -19,9 +21,13 @@ pub(super) fn may_retry(pending: &Pending, failure: &RequestError) -> bool {
         // May have been done: only what is applied once all the same.
         ErrorCode::LeaderChanged => may_repeat(&pending.request),
         ErrorCode::Busy => !matches!(pending.request.unfenced(), Request::Produce(_)) && may_repeat(&pending.request),
-        // An idempotent producer's earlier batch is not there yet.
+        // The outbox's earlier batch is not there yet. That of a former producer id was lost in a revival, and never comes.
         ErrorCode::OutOfOrder => {
-            matches!(&pending.request, Request::Produce(produce) if stamped(produce))
+            let is_current = |batch: &Bytes| {
+                let header = stream::batch::BatchHeader::read(batch);
+                header.is_ok_and(|header| header.producer_id == outbox::producer_id(metadata))
+            };
+            matches!(&pending.request, Request::Produce(produce) if produce.batches.iter().all(is_current))
                 && matches!(pending.client, Client::Internal(_))
         }
         _ => false,
