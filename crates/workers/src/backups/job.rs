@@ -7,6 +7,7 @@ use futures::FutureExt;
 use metadata::{BackupChange, BackupJobKind, BackupOutcome};
 use ports::BackupStep;
 use rpc::human::shorten;
+use tokio::sync::RwLockReadGuard;
 
 use super::progress::Progress;
 use super::{Backups, PATIENCE};
@@ -24,8 +25,7 @@ impl Backups {
         progress: &Progress,
         work: impl FnOnce(u64) -> F,
     ) -> Result<BackupStep> {
-        let _working = self.working.read().await;
-        let id = self.begin(kind, progress).await?;
+        let (id, _working) = self.begin(kind, progress).await?;
         let cancel_when_given_up = async {
             self.context.until(|metadata| metadata.backups.job.as_ref().is_none_or(|job| job.id != id)).await;
             progress.cancel.cancel();
@@ -46,9 +46,13 @@ impl Backups {
         result
     }
 
-    /// A user cannot know when the schedule is at work, so their job waits a while for it.
-    async fn begin(&self, kind: BackupJobKind, progress: &Progress) -> Result<u64> {
-        let begin = || self.change(BackupChange::Begin(kind, self.context.me()));
+    /// A user cannot know when the schedule is at work, so their job waits a while for it. The node does not
+    /// count as working meanwhile, or it would never notice that the job which it waits for has died here.
+    async fn begin(&self, kind: BackupJobKind, progress: &Progress) -> Result<(u64, RwLockReadGuard<'_, ()>)> {
+        let begin = || async {
+            let working = self.working.read().await;
+            self.change(BackupChange::Begin(kind, self.context.me())).await.map(|id| (id, working))
+        };
         match begin().await {
             Err(failure) if failure.code == ErrorCode::FailedPrecondition && kind != BackupJobKind::ScheduledBackup => {
             }
