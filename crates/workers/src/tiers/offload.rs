@@ -73,10 +73,10 @@ impl Tiers {
         false
     }
 
-    /// The end of the lowest page with this offset. One round reads no further, so that uploads do not wait for a long backlog.
+    /// The end of the lowest page with this offset, if it is in one. One round reads no further, so that uploads do not wait for a long backlog.
     async fn end_of_page(&self, group: GroupId, tier: &Tier, offset: i64) -> Result<i64> {
         let mut list = tier.pieces.clone();
-        let mut end = tier.end();
+        let mut end = i64::MAX;
         while let Some(page) = list.iter().copied().find(|piece| offset < piece.next).filter(Piece::is_page) {
             end = page.next;
             match self.download(group, page).await {

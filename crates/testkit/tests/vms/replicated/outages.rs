@@ -49,9 +49,9 @@ fn a_guest_whose_host_shuts_down_last_is_named_as_unclean() {
 #[test]
 #[ignore = "part of the vms suite"]
 fn ctrl_c_of_a_development_cluster_waits_for_a_slow_guest() {
-    // It takes longer than a node without guests gets for its stop.
-    const PROGRAM: &str =
-        "trap 'sleep 12; echo saved >/data/state; exit' TERM; touch /tmp/ready; while :; do sleep 1; done";
+    // The guest is held up for longer than a node without guests gets for its stop.
+    const HOLD_UP: &str =
+        "pid=$(pidof qemu-system-x86_64); kill -STOP $pid; (sleep 13; kill -CONT $pid) >/dev/null 2>&1 &";
     Folder::scenario("dev-guest", |folder| {
         // The development cluster has no network, so another one fetches the kernel.
         drop(start(folder, 2, "")?);
@@ -68,11 +68,11 @@ fn ctrl_c_of_a_development_cluster_waits_for_a_slow_guest() {
         let enclave = dev()?;
         insist(&enclave, &["node", "can-restart", "node3"])?;
         insist(&enclave, &["volume", "create", "data", "--size", "64M", "--replicas", "3"])?;
-        let create = ["vm", "create", "db", "--volume", "data:/data", "--stop-grace", "60s", "--", "sh", "-c", PROGRAM];
-        insist(&enclave, &create)?;
-        insist(&enclave, &["exec", "db", "--", "ls", "/tmp/ready"])?;
+        insist(&enclave, &["vm", "create", "db", "--volume", "data:/data"])?;
+        insist(&enclave, &["exec", "db", "--", "sh", "-c", "echo saved >/data/state"])?;
+        enclave.run("sh", &["-c", HOLD_UP])?;
         let said = enclave.interrupt()?.text();
-        ensure!(!said.contains("is killed"), "{said}");
+        ensure!(said.contains("waiting for VMs") && !said.contains("is killed"), "{said}");
 
         let state = insist(&dev()?, &["exec", "db", "--", "cat", "/data/state"])?;
         ensure!(state.contains("saved"), "the file has {state:?}");
