@@ -567,7 +567,7 @@ fn a_node_whose_clock_is_far_ahead_is_not_left_alone() {
             input["force"] = force.into();
             world.value(operation, input).err().map(|error| error.message)
         };
-        let refusal = "node1 would be the only node, and its clock is 400d ahead";
+        let refusal = "node1 would be the only node, and its clock is 400d0h ahead";
         assert_eq!(run(2, 400 * DAY_MS, false).as_deref(), Some(refusal), "{operation}");
         assert_eq!(run(2, 400 * DAY_MS, true), None, "{operation} by force");
         assert_eq!(run(3, 400 * DAY_MS, false), None, "{operation} beside a third clock");
