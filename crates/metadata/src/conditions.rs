@@ -76,7 +76,7 @@ impl Metadata {
         !need.uses_store || self.conditions.get(&node).is_none_or(|condition| !condition.lacks_store)
     }
 
-    /// What a further replica of the group needs. Its size is known only if one of its replicas is full, or has not fit.
+    /// The room for another replica of the group. The group's size is known only if a replica is full, or did not fit.
     #[must_use]
     pub fn need_of(&self, partition: &PartitionRecord) -> Need {
         if self.conditions.is_empty() {

@@ -65,7 +65,7 @@ impl Outbox {
         };
         let mut actions: Vec<_> = self.trim(metadata, view.now.mono).into_iter().collect();
         if self.producer != producer_id(metadata) {
-            // What the earlier producer still publishes is trimmed first, so that it is not published twice.
+            // The earlier producer's events leave the outbox first, so that they are not published twice.
             if !self.in_flight.is_empty() || self.is_untrimmed(metadata) {
                 return actions;
             }

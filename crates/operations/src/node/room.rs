@@ -15,7 +15,7 @@ use crate::common::{fan_out_deadline, status_of};
 /// A target keeps this much for its own log.
 const MARGIN_BYTES: u64 = 32 << 20;
 
-/// What is not known hinders nothing, as when the node does not answer.
+/// The check passes if a size is unknown, as when the node does not answer.
 pub(super) async fn check(
     call: &Call<Ports>,
     metadata: &Metadata,

@@ -15,7 +15,7 @@ use crate::common::{command, fan_out_deadline, latest};
 /// A copy fails when less than this is left.
 const MARGIN_BYTES: u64 = 64 << 20;
 
-/// The bytes that targets have free, and that volumes take with their snapshots. What is not known hinders nothing.
+/// The bytes that targets have free, and that volumes take with their snapshots. An unknown size blocks no move.
 #[derive(Default)]
 pub(super) struct Space {
     pub free: BTreeMap<NodeId, u64>,

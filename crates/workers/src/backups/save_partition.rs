@@ -40,7 +40,7 @@ impl Draft {
     }
 }
 
-/// What a read of a partition brings.
+/// The outcome of one read of a partition.
 enum Read {
     Batches(PartitionBatches),
     /// The tier's store does not answer, and only it has the records below this offset.
