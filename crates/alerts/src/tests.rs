@@ -314,6 +314,7 @@ fn a_move_stalls_by_its_size_and_the_rate() {
         replicas: Vec::new(),
         epoch_base: 0,
         revival: None,
+        resumes_at: None,
         coordinates: None,
         assignment: Some(Assignment {
             nodes: begun.to.clone(),

@@ -219,6 +219,7 @@ mod tests {
             replicas: [3, 2, 1].map(voter).into(),
             epoch_base: 0,
             revival: None,
+            resumes_at: None,
             coordinates: None,
             assignment: None,
         };

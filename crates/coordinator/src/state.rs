@@ -282,6 +282,13 @@ impl Groups {
         self.undecided.is_over(transaction.producer_id, transaction.number)
     }
 
+    /// The offsets of all groups, each with its topic's name and id, and its partition.
+    pub fn positions(&self) -> impl Iterator<Item = (&str, TopicId, i32, i64)> {
+        self.offsets.values().flatten().flat_map(|(topic, offsets)| {
+            offsets.partitions.iter().map(|(partition, it)| (topic.as_str(), offsets.topic_id, *partition, it.offset))
+        })
+    }
+
     /// Of one group, by topic.
     pub fn offsets(&self, group: &str) -> impl Iterator<Item = (&str, &TopicOffsets)> {
         self.offsets_after(group, None)

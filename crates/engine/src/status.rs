@@ -246,6 +246,15 @@ impl NodeCore {
         self.replicas.raft.revivable_term(id).filter(|_| is_whole)
     }
 
+    fn positions_in_lost(&self, id: GroupId, group: &Group) -> Option<BTreeMap<GroupId, i64>> {
+        let metadata = &self.replicas.metadata;
+        metadata.partitions.get(&id).filter(|_| group.active)?.coordinates?;
+        metadata.nodes.keys().find(|node| metadata.is_removing(**node))?;
+        let mut furthest = metadata.furthest(group.as_partition()?.state.positions());
+        furthest.retain(|read, _| metadata.partitions.get(read).is_some_and(|it| metadata.has_lost_majority(it)));
+        Some(furthest)
+    }
+
     fn group_view(&self, id: GroupId, group: &Group) -> GroupView {
         let raft = self.replicas.raft.status(id);
         let learner = group.membership.learners.contains(&group.replica);
@@ -276,6 +285,7 @@ impl NodeCore {
                 .map(|groups| BTreeMap::from_iter(groups.missed().map(|(name, missed)| (name.clone(), missed))))
                 .filter(|missed| !missed.is_empty()),
             revivable_term: self.revivable_term(id, group),
+            positions_in_lost: self.positions_in_lost(id, group),
             lost_in_wal: partition.and_then(|it| it.lost_in_wal.first().copied()),
             lost: partition.filter(|it| !it.lost.is_empty()).map(|it| it.lost.values().copied().collect()),
         }

@@ -99,6 +99,7 @@ fn status() -> NodeStatus {
         lost_in_wal: None,
         missed_by_queues: None,
         revivable_term: None,
+        positions_in_lost: None,
         volume: None,
         bytes: None,
     };
@@ -323,6 +324,8 @@ fn partitions_since_version_5() {
     );
     let missed_by_queues = Some([("group".into(), missed)].into());
     fixtures.value(V6, "group-view-with-missed", &GroupView { missed_by_queues, ..group.clone() });
+    let positions_in_lost = Some([(GroupId(3), 7)].into());
+    fixtures.value(V6, "group-view-positions", &GroupView { positions_in_lost, ..group.clone() });
     fixtures.value(V6, "group-view-revivable", &GroupView { revivable_term: Some(2), ..group });
     fixtures.finish();
 }

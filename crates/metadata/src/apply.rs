@@ -181,7 +181,9 @@ impl Metadata {
             }
             Command::ChangeSecrets { change } => self.change_secrets(context, change),
             Command::Balance { group, wanted } => self.balance(context, *group, wanted.as_ref()),
-            Command::ReviveGroup { group, survivor } => self.revive_group(context, *group, *survivor),
+            Command::ReviveGroup { group, survivor, resumes_at } => {
+                self.revive_group(context, *group, *survivor, *resumes_at)
+            }
             Command::ReportNode { node, condition } => self.report_node(*node, condition),
             Command::ChangeTiers { change } => self.change_tiers(change),
             Command::ChangeLink { name, change } => self.change_link(context, name, change),

@@ -615,6 +615,9 @@ pub enum Command {
         group: GroupId,
         #[n(1)]
         survivor: ReplicaId,
+        /// The furthest position of a consumer group in it.
+        #[n(2)]
+        resumes_at: Option<i64>,
     },
     /// A node's condition has changed.
     #[n(164)]

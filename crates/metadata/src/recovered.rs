@@ -27,6 +27,8 @@ pub struct Survival<'a> {
     pub kept: &'a BTreeSet<GroupId>,
     /// The last event of the outbox that its replica of the topic of events holds.
     pub published: u64,
+    /// The partitions in which a consumer group is beyond the end of what is left, with the furthest such position.
+    pub read_beyond: &'a BTreeMap<GroupId, i64>,
     pub now: Wall,
 }
 
@@ -149,7 +151,8 @@ impl Metadata {
     fn recover_partitions(&mut self, survival: Survival<'_>) -> BTreeMap<GroupId, ReplicaId> {
         let mut replicas = BTreeMap::new();
         for old in self.partitions.values().cloned().collect::<Vec<_>>() {
-            let old = PartitionRecord { assignment: None, ..old };
+            let read = survival.read_beyond.get(&old.group).filter(|_| self.cluster_version >= ClusterVersion::V6);
+            let old = PartitionRecord { assignment: None, resumes_at: old.resumes_at.max(read.copied()), ..old };
             let replica = self.next_replica();
             let record = ReplicaRecord { replica, node: survival.node, voter: true, retired: false };
             if survival.kept.contains(&old.group) {

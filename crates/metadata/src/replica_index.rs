@@ -199,6 +199,7 @@ mod tests {
             replicas: nodes.into_iter().map(replica).collect(),
             epoch_base: 0,
             revival: None,
+            resumes_at: None,
             coordinates: None,
             assignment: None,
         }

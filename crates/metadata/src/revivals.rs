@@ -1,8 +1,11 @@
 //! Groups that have lost their majority with removed nodes, while the cluster lives. An operator can let one voter of each go on
 //! alone, although it may lack the last writes (docs/contribute/design/membership.md).
 
-use base::{ErrorCode, GroupId, NodeId, ReplicaId};
+use std::collections::BTreeMap;
+
+use base::{ErrorCode, GroupId, NodeId, ReplicaId, TopicId};
 use compute::VmPhase;
+use itertools::Itertools;
 use minicbor::{Decode, Encode};
 use serde_json::json;
 
@@ -72,6 +75,18 @@ impl Metadata {
         partition.replicas.iter().filter(|it| it.voter && !self.is_removing(it.node))
     }
 
+    /// The highest of these positions in each partition. A position has a topic's name and id, a partition and an offset.
+    pub fn furthest<'a>(
+        &self,
+        positions: impl Iterator<Item = (&'a str, TopicId, i32, i64)>,
+    ) -> BTreeMap<GroupId, i64> {
+        let place = |(name, id, partition, offset)| {
+            let topic = self.topics.get(name).filter(|topic| topic.topic_id == id)?;
+            Some((*topic.partitions.get(usize::try_from(partition).ok()?)?, offset))
+        };
+        positions.filter_map(place).sorted_unstable().collect()
+    }
+
     /// A running guest remembers writes that the survivor may lack, and would corrupt its file system by building on them.
     ///
     /// # Errors
@@ -89,7 +104,13 @@ impl Metadata {
         }
     }
 
-    pub(crate) fn revive_group(&mut self, context: Context, group: GroupId, survivor: ReplicaId) -> Applied {
+    pub(crate) fn revive_group(
+        &mut self,
+        context: Context,
+        group: GroupId,
+        survivor: ReplicaId,
+        resumes_at: Option<i64>,
+    ) -> Applied {
         let partition = self.partitions.get(&group).ok_or_else(|| not_found(format!("there is no group {group}")))?;
         if self.reviver(partition).is_some() {
             return Ok(CommandResult::Done);
@@ -108,6 +129,7 @@ impl Metadata {
         });
         let partition = &mut self.partitions[&group];
         partition.revival = Some(revival);
+        partition.resumes_at = partition.resumes_at.max(resumes_at);
         partition.replicas.iter_mut().for_each(|it| it.retired = revival.gives_up(it.replica));
         partition.stop_balancing();
         self.publish(context, &topic, event);

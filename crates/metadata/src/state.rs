@@ -262,6 +262,9 @@ pub struct PartitionRecord {
     /// Since cluster version 6.
     #[n(8)]
     pub revival: Option<crate::Revival>,
+    /// New records get no lower offset, because a group had read this far when records were lost. Since cluster version 6.
+    #[n(9)]
+    pub resumes_at: Option<i64>,
 }
 
 /// One replica of a partition.

@@ -383,6 +383,7 @@ impl Metadata {
             replicas,
             epoch_base: 0,
             revival: None,
+            resumes_at: None,
             coordinates,
             assignment: None,
         };

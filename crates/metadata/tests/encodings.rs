@@ -253,7 +253,7 @@ fn commands() -> Vec<Command> {
             wanted: Some(metadata::moves::Move { from: vec![node], to: vec![NodeId(9)], bytes: 5 }),
         },
         Command::ChangeTiers { change: metadata::tiers::TierChange::Configure(Box::default()) },
-        Command::ReviveGroup { group, survivor: replica },
+        Command::ReviveGroup { group, survivor: replica, resumes_at: Some(7) },
         Command::ReportNode {
             node,
             condition: metadata::NodeCondition {

@@ -32,7 +32,15 @@ fn survivor() -> Metadata {
 /// As it goes on if its topic of events ends with that one.
 fn recovered(state: &Metadata, published: u64) -> Metadata {
     let kept: BTreeSet<_> = state.partitions.keys().copied().collect();
-    let survival = Survival { node: NodeId(1), store: 5, recovery: RECOVERY, kept: &kept, published, now: Wall(9) };
+    let survival = Survival {
+        node: NodeId(1),
+        store: 5,
+        recovery: RECOVERY,
+        kept: &kept,
+        published,
+        read_beyond: &[].into(),
+        now: Wall(9),
+    };
     state.recovered(survival).0
 }
 
@@ -78,7 +86,15 @@ fn a_recovered_state_gives_nothing_out_again_and_says_of_which_recovery_it_is() 
     // Another survivor of the same.
     let kept = state.partitions.keys().copied().collect();
     let recovery = RecoveryId([8; 16]);
-    let survival = Survival { node: NodeId(1), store: 6, recovery, kept: &kept, published: 0, now: Wall(9) };
+    let survival = Survival {
+        node: NodeId(1),
+        store: 6,
+        recovery,
+        kept: &kept,
+        published: 0,
+        read_beyond: &[].into(),
+        now: Wall(9),
+    };
     let other = state.recovered(survival).0;
     assert_eq!((other.cluster_incarnation, other.recovery), (Incarnation(1), Some(recovery)));
 }

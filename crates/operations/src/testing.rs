@@ -400,6 +400,7 @@ impl State {
             lost_in_wal: None,
             missed_by_queues: None,
             revivable_term: None,
+            positions_in_lost: None,
             volume: group.is_volume().then(Box::default),
             bytes: None,
         }

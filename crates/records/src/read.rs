@@ -52,3 +52,22 @@ pub fn extent_of(metadata: &Metadata, group: GroupId, read: &PartitionBatches) -
         lineage: hash64(&[topic_id as u64, (topic_id >> 64) as u64, history]),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use base::{ClusterId, ReplicaId, Wall};
+    use metadata::{EVENTS_TOPIC, Revival};
+
+    use super::*;
+
+    #[test]
+    fn what_was_derived_from_records_does_not_outlast_a_revival() {
+        let mut metadata = Metadata::bootstrap(ClusterId([1; 16]), Default::default(), Wall(0));
+        let group = metadata.topics[EVENTS_TOPIC].partitions[0];
+        let read = PartitionBatches { stability: Some(stream::Stability::default()), ..PartitionBatches::default() };
+        let before = extent_of(&metadata, group, &read).unwrap().lineage;
+        metadata.partitions[&group].revival =
+            Some(Revival { survivor: ReplicaId(1), last_old: ReplicaId(3), count: 1 });
+        assert_ne!(extent_of(&metadata, group, &read).unwrap().lineage, before);
+    }
+}

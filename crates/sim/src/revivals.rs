@@ -71,6 +71,7 @@ impl World {
             Some(Command::ReviveGroup {
                 group: partition.group,
                 survivor: state.surviving_voters(partition).next()?.replica,
+                resumes_at: None,
             })
         };
         for command in Vec::from_iter(lost.filter_map(revive)) {

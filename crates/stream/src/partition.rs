@@ -125,6 +125,12 @@ impl Partition {
         self.state.share_groups.as_deref()
     }
 
+    /// Those of the consumer groups and share groups that are coordinated here.
+    pub fn positions(&self) -> impl Iterator<Item = (&str, base::TopicId, i32, i64)> {
+        let shared = self.share_groups().into_iter().flat_map(coordinator::share::ShareGroups::positions);
+        self.groups().into_iter().flat_map(Groups::positions).chain(shared)
+    }
+
     /// The transactions that are coordinated here. Those that this partition takes part in are not meant.
     #[must_use]
     pub fn coordinated_transactions(&self) -> Option<&Transactions> {

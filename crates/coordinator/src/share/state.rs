@@ -177,6 +177,12 @@ impl ShareGroups {
         }
     }
 
+    /// As [`crate::Groups::positions`], with the first offset that a group has never delivered.
+    pub fn positions(&self) -> impl Iterator<Item = (&str, TopicId, i32, i64)> {
+        let all = self.groups.values().flat_map(|group| &group.partitions);
+        all.map(|(partition, progress)| (progress.topic.as_str(), partition.topic_id, partition.index, progress.next))
+    }
+
     /// The groups that have missed records.
     pub fn missed(&self) -> impl Iterator<Item = (&String, Missed)> {
         let sum = |group: &ShareGroup| group.partitions.values().filter_map(|it| it.missed).reduce(Missed::plus);

@@ -113,6 +113,9 @@ pub struct GroupView {
     /// The term of its last entry, if the group has lost its majority with removed nodes, and could go on from this replica.
     #[n(16)]
     pub revivable_term: Option<u64>,
+    /// While nodes are being removed, the leader of a coordinator tells how far its groups have read in partitions without a majority.
+    #[n(17)]
+    pub positions_in_lost: Option<BTreeMap<GroupId, i64>>,
 }
 
 /// The part of a tiered partition that is in the store.

@@ -147,6 +147,7 @@ mod tests {
             replicas: replicas.iter().map(record).collect(),
             epoch_base: 0,
             revival: None,
+            resumes_at: None,
             coordinates: None,
             assignment: None,
         }

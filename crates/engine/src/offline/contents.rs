@@ -54,7 +54,7 @@ pub fn contents(segment_bytes: u64, hands: Vec<Hands<'_>>) -> Result<Contents, O
         let record = state.as_ref().and_then(|state| state.partitions.get(&found.group));
         let read = match record.filter(|_| !found.group.is_volume()) {
             Some(record) => read_partition(record, &found, journal, |batch| entry_bytes += batch.bytes as u64)
-                .map(|remains| Some((remains.first_offset, remains.next_offset))),
+                .map(|(remains, _)| Some((remains.first_offset, remains.next_offset))),
             None => each_entry(&found, journal, |entry| {
                 entry_bytes += entry.data.len() as u64;
                 Ok(())

@@ -27,7 +27,8 @@ pub fn recover(
     (store, recovery, now): (u64, RecoveryId, Wall),
 ) -> Result<Metadata, OfflineError> {
     let kept = survivor.kept();
-    let survival = Survival { node: survivor.node, store, recovery, kept: &kept, published: survivor.published, now };
+    let Survivor { node, published, ref read_beyond, .. } = *survivor;
+    let survival = Survival { node, store, recovery, kept: &kept, published, read_beyond, now };
     let (state, replicas) = survivor.metadata.recovered(survival);
     let mut old = Journals::open_remains(segment_bytes, old)?;
     let mut new = Journals::open(segment_bytes, new)?;

@@ -72,6 +72,8 @@ pub struct Survivor {
     pub partitions: BTreeMap<GroupId, Remains>,
     /// The last event of the outbox in its replica of the topic of events.
     pub published: u64,
+    /// See [`metadata::Survival`].
+    pub read_beyond: BTreeMap<GroupId, i64>,
     /// It has only its checkpoints and its archive.
     pub has_lost_wal: bool,
     /// How many of its replicas are newer than its state, which therefore cannot name their topics.
@@ -107,10 +109,12 @@ pub(super) fn read(node: NodeId, journals: &mut Journals<'_>) -> Result<Survivor
         membership,
         partitions: BTreeMap::new(),
         published: 0,
+        read_beyond: BTreeMap::new(),
         has_lost_wal: journals.has_lost_wal(),
         unnamed: groups.keys().filter(|group| group.serial() > metadata.groups_given_out()).count(),
         metadata,
     };
+    let mut positions = BTreeSet::new();
     for record in survivor.metadata.partitions.clone().values() {
         // Under another id it is what the group had removed before.
         let mine = |replica: &&metadata::ReplicaRecord| replica.node == node;
@@ -131,7 +135,7 @@ pub(super) fn read(node: NodeId, journals: &mut Journals<'_>) -> Result<Survivor
         }
         let mut published = 0;
         let outbox = (events == Some(record.group)).then(|| producer_id(&survivor.metadata));
-        let remains = read_partition(record, found, journals.of(record.group), |header| {
+        let (remains, partition) = read_partition(record, found, journals.of(record.group), |header| {
             if Some(header.producer_id) == outbox {
                 let last = i64::from(header.base_sequence) + i64::from(header.last_offset_delta);
                 published = published.max(u64::try_from(last).unwrap_or(0) + 1);
@@ -139,7 +143,10 @@ pub(super) fn read(node: NodeId, journals: &mut Journals<'_>) -> Result<Survivor
         })?;
         survivor.published = survivor.published.max(published);
         survivor.partitions.insert(record.group, remains);
+        positions.extend(survivor.metadata.furthest(partition.positions()));
     }
+    let end = |group: &GroupId| survivor.partitions.get(group).map_or(0, |remains| remains.next_offset);
+    survivor.read_beyond = positions.into_iter().filter(|(group, offset)| *offset > end(group)).collect();
     Ok(survivor)
 }
 
@@ -236,7 +243,7 @@ pub(super) fn read_partition(
     found: &RecoveredGroup,
     journal: &mut SyncJournal<'_>,
     mut seen: impl FnMut(&BatchHeader),
-) -> Result<Remains, OfflineError> {
+) -> Result<(Remains, Partition), OfflineError> {
     if found.checkpoint_bytes > 0 || found.first_index != found.checkpoint.index + 1 {
         return Err(OfflineError::group(found.group, "the beginning of its log is missing"));
     }
@@ -268,5 +275,5 @@ pub(super) fn read_partition(
     let end = LogEnd::of(found);
     let begins = found.checkpoint.clone();
     let (first_offset, next_offset) = (partition.log_start_offset(), partition.next_offset());
-    Ok(Remains { end, first_offset, next_offset, voter, membership, begins, log_offset, origin })
+    Ok((Remains { end, first_offset, next_offset, voter, membership, begins, log_offset, origin }, partition))
 }

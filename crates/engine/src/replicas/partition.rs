@@ -5,6 +5,7 @@ pub(super) mod archived;
 mod cache;
 pub(super) mod compacted;
 mod coordinating;
+mod lost_offsets;
 mod mirror;
 mod outlines;
 pub(super) mod pacing;

@@ -45,7 +45,15 @@ pub fn tell(mut heard: impl FnMut(&Command, &CommandResult, &Metadata)) -> Metad
 pub fn recovered(state: &Metadata) -> Metadata {
     let kept: BTreeSet<GroupId> = state.partitions.keys().copied().filter(|group| *group != GroupId(3)).collect();
     let recovery = RecoveryId([9; 16]);
-    let survival = Survival { node: NodeId(1), store: 5, recovery, kept: &kept, published: 0, now: Wall(BEGIN) };
+    let survival = Survival {
+        node: NodeId(1),
+        store: 5,
+        recovery,
+        kept: &kept,
+        published: 0,
+        read_beyond: &[].into(),
+        now: Wall(BEGIN),
+    };
     state.recovered(survival).0
 }
 

@@ -42,7 +42,7 @@ fn after_a_revival(mut state: Metadata) -> Metadata {
     state.nodes.insert(node, dead);
     let lost = |id| metadata::ReplicaRecord { replica: base::ReplicaId(id), node, ..survivor };
     state.partitions[&group].replicas = vec![survivor, lost(98), lost(99)];
-    let command = Command::ReviveGroup { group, survivor: survivor.replica };
+    let command = Command::ReviveGroup { group, survivor: survivor.replica, resumes_at: None };
     state.apply(state.applied + 1, &CommandEnvelope::new(None, base::Wall(1_767_225_700_000), command));
     state
 }

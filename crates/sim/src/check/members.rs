@@ -426,6 +426,7 @@ mod tests {
             replicas,
             epoch_base: 0,
             revival: None,
+            resumes_at: None,
             coordinates: None,
             assignment: None,
         };

@@ -189,6 +189,7 @@ mod tests {
             replicas: (1..=3).map(replica).collect(),
             epoch_base: 0,
             revival: None,
+            resumes_at: None,
             coordinates: None,
             assignment: None,
         };

@@ -415,13 +415,15 @@ fn a_cluster_of_five_outlives_two_of_the_three_replicas_of_its_topics() {
             )?;
             shell.soon_says(&format!("tier orders '.offloaded_records >= {round}'"), "true")?;
         }
+        // They have different coordinators, some of which outlive the two nodes.
+        shell.soon_says("for group in a b c d e f; do muster topic consume orders --group $group; done", "")?;
         cluster.nodes[0].kill()?;
         cluster.nodes[2].kill()?;
         cluster.nodes[1].start(&Start::Up)?;
         let shell = shell.with(&format!("MUSTER_API={}; BROKERS={}", cluster.nodes[3].api, cluster.nodes[3].kafka));
         shell.soon_says("muster node remove node1; muster node remove node3", "")?;
         shell.fails("muster node wait node1 --timeout-s 1", "`muster node remove node1 --allow-data-loss`")?;
-        shell.fails("muster backup create --store $PWD/saved", "but incomplete: cannot save topic")?;
+        shell.fails("muster backup create --store $PWD/saved", "cannot save topic orders")?;
         shell.soon_says(
             "muster node remove node1 --allow-data-loss; muster node wait node1; muster node wait node3",
             "has left",
@@ -430,9 +432,31 @@ fn a_cluster_of_five_outlives_two_of_the_three_replicas_of_its_topics() {
         shell.run("muster topic produce orders after; muster topic create later")?;
         shell.soon_says("offloaded orders", "true")?;
         shell.says("consume orders | xargs", "kept after")?;
+        shell.run("for group in a b c d e f; do muster topic consume orders --group $group | grep after; done")?;
         shell
             .soon_says("consume muster.events | grep -c -e partition.revived -e '\"later\"' | xargs test 2 -lt", "")?;
         shell.soon_says("muster backup create --store $PWD/saved; muster status", "healthy")
+    });
+}
+
+/// A snapshot on other nodes could be lost with two nodes that its volume outlives.
+#[test]
+#[ignore = "part of the long suite"]
+fn snapshots_follow_their_volume_through_drains() {
+    Folder::scenario("snapshots-follow", |folder| {
+        let cluster = Cluster::start(folder, 5)?;
+        let folders = Vec::from_iter(cluster.nodes.iter().map(|node| format!("{:?}", node.data_dir.join("volumes"))));
+        let shell = testkit::Shell::new(folder, &cluster.nodes[0]).with_patience(Duration::from_secs(300));
+        shell.run("muster volume create data --size 32M --replicas 3")?;
+        testkit::volumes::await_whole(&cluster, "data")?;
+        shell.run(
+            "for day in mon tue wed; do muster volume snapshot data $day; done
+            for node in $(muster volume inspect data -o json | jq -r '.nodes[:2][]'); do
+                muster node drain $node --wait; muster node resume $node
+            done",
+        )?;
+        let counts = format!("for folder in {}; do ls $folder | wc -l; done | sort | xargs", folders.join(" "));
+        shell.soon_says(&counts, "0 0 4 4 4")
     });
 }
 

@@ -173,3 +173,29 @@ fn grown_again(cluster: &mut Cluster) -> anyhow::Result<()> {
     cluster.nodes[2].start(&Start::Up)?;
     cluster.wait_ready(PATIENCE)
 }
+
+/// The survivor has the positions, and no replica of the topic.
+#[test]
+fn groups_and_queues_that_had_read_lost_records_get_all_new_ones() {
+    Folder::scenario("recover-positions", |folder| {
+        let mut cluster = Cluster::start(folder, 2)?;
+        let prelude = format!("KAFKA={}; {}", cluster.nodes[0].kafka, crate::links::client()?);
+        let shell = testkit::Shell::new(folder, &cluster.nodes[0]).with(&prelude);
+        shell.run(
+            "muster topic create orders --replication-factor 1; muster topic reassign orders --partition 0 --to node2 --wait
+            muster group configure workers --config share.auto.offset.reset=earliest
+            seq 5 | kcat -b $KAFKA -P -t orders; client $KAFKA accept workers orders 5
+            muster topic consume orders --group billing",
+        )?;
+        wait_caught_up(&cluster, "node1")?;
+        cluster.nodes.iter_mut().try_for_each(Node::kill)?;
+        let recovered = recover(&cluster.nodes[0].data_dir, &["--yes"])?;
+        ensure!(recovered.status.success(), "{}", recovered.text());
+        cluster.nodes[0].start(&Start::Up)?;
+        cluster.nodes[0].wait_ready(PATIENCE)?;
+
+        shell.run("seq 6 7 | kcat -b $KAFKA -P -t orders")?;
+        shell.says("muster topic consume orders --group billing --format '{offset}={value}' | xargs", "5=6 6=7")?;
+        shell.says("client $KAFKA accept workers orders 2 | xargs", "0 0")
+    });
+}

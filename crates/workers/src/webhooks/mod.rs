@@ -7,7 +7,7 @@ use base::limits::REQUEST_DEADLINE_DEFAULT;
 use base::simulation::{Plant, planted};
 use data_encoding::HEXLOWER;
 use engine::ReadPartition;
-use metadata::{Command, EVENTS_TOPIC, WEBHOOK_URL_PURPOSE, WebhookChange, WebhookRecord};
+use metadata::{Command, EVENTS_TOPIC, PartitionRecord, WEBHOOK_URL_PURPOSE, WebhookChange, WebhookRecord};
 use ring::hmac;
 use serde_json::Value;
 
@@ -25,7 +25,7 @@ const RETRY_AFTER_MAX: Millis = Millis(600_000);
 
 /// Each webhook has a sender of its own, so that a slow receiver holds up no other.
 pub(crate) async fn run(context: Context, ports: Ports) {
-    let send = |name, _, hook| Sender { context: &context, ports: &ports, name, hook, offset: 0 }.run();
+    let send = |name, _, hook| Sender { context: &context, ports: &ports, name, hook, offset: 0, revivals: 0 }.run();
     let send_all = || for_each_assigned(&context, |metadata| &metadata.webhooks, |hook| Some(hook.id), &send);
     while_leading(&context, send_all).await;
 }
@@ -38,6 +38,8 @@ struct Sender<'a> {
     hook: WebhookRecord,
     /// The position in the topic of events. It is not stored, because offsets may begin again after a recovery.
     offset: i64,
+    /// Those of that topic. Each may give the offsets below `offset` to new events.
+    revivals: u32,
 }
 
 impl Sender<'_> {
@@ -65,7 +67,12 @@ impl Sender<'_> {
     }
 
     async fn read_events(&mut self) -> Result<Vec<Value>> {
-        let read = ReadPartition::at(self.context.only_partition(EVENTS_TOPIC)?, self.offset, READ_BYTES);
+        let group = self.context.only_partition(EVENTS_TOPIC)?;
+        let revivals = self.context.metadata().partitions.get(&group).map_or(0, PartitionRecord::revivals);
+        if std::mem::replace(&mut self.revivals, revivals) != revivals {
+            self.offset = 0;
+        }
+        let read = ReadPartition::at(group, self.offset, READ_BYTES);
         let read = self.context.read_partition(REQUEST_DEADLINE_DEFAULT, read).await?;
         self.offset = self.offset.max(read.log_start_offset);
         let mut events = Vec::new();

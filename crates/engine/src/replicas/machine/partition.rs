@@ -86,6 +86,7 @@ impl StateMachine for PartitionMachine {
             partition.looked = None;
             partition.state.lead(term);
         }
+        replicas.skip_lost_offsets(group, now);
         replicas.begin_coordinating(group, term, now);
         replicas.partitions.unpublished.insert(group);
     }

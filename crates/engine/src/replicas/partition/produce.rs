@@ -43,6 +43,9 @@ impl Replicas {
         if self.is_mirror(group) {
             return Err(NotTaken::ForGood(super::mirror::read_only()));
         }
+        if self.skip_lost_offsets(group, now) {
+            return Err(NotTaken::ForNow(super::lost_offsets::not_yet_skipped()));
+        }
         let replica = self.groups.get_mut(&group).ok_or(NotTaken::Refused(ProposeError::UnknownGroup))?;
         let bytes: usize = produce.batches.iter().map(bytes::Bytes::len).sum();
         if bytes > PARTITION_INFLIGHT_BYTES_MAX {
@@ -148,6 +151,9 @@ impl Replicas {
             // A marker would take an offset of the source. The transaction has no records here, so any command can stand in for it
             // and prove that this node still leads.
             return self.ask_mirror(origin, group, stream::mirror::MirrorRequest::StartAt(0), now);
+        }
+        if self.skip_lost_offsets(group, now) {
+            return Err(super::lost_offsets::not_yet_skipped());
         }
         let not_leader = || error(ErrorCode::NotLeader, "another node leads the partition");
         let replica = self.groups.get_mut(&group).filter(|replica| replica.active).ok_or_else(not_leader)?;
