@@ -21,6 +21,8 @@ pub struct Settings {
     pub transaction_timeout_max: Millis,
     /// `transactional.id.expiration.ms`
     pub transactional_id_retention: Millis,
+    /// How often the cluster may have lost entries of coordinators or partitions. Each time retires all transactional producers.
+    pub setbacks: u32,
 }
 
 impl Settings {
@@ -34,5 +36,6 @@ impl Settings {
         offsets_retention: limits::OFFSETS_RETENTION,
         transaction_timeout_max: limits::TRANSACTION_TIMEOUT_MAX,
         transactional_id_retention: limits::TRANSACTIONAL_ID_RETENTION,
+        setbacks: 0,
     };
 }

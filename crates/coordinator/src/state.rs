@@ -282,11 +282,18 @@ impl Groups {
         self.undecided.is_over(transaction.producer_id, transaction.number)
     }
 
-    /// The offsets of all groups, each with its topic's name and id, and its partition.
+    /// The producers whose transactions have offsets here, each with a number that its later transactions will not have.
+    #[must_use]
+    pub fn open_transactions(&self) -> BTreeMap<i64, i64> {
+        self.undecided.open()
+    }
+
+    /// The offsets of all groups, also those in open transactions. Each comes with its topic's name and id, and its partition.
     pub fn positions(&self) -> impl Iterator<Item = (&str, TopicId, i32, i64)> {
-        self.offsets.values().flatten().flat_map(|(topic, offsets)| {
+        let committed = self.offsets.values().flatten().flat_map(|(topic, offsets)| {
             offsets.partitions.iter().map(|(partition, it)| (topic.as_str(), offsets.topic_id, *partition, it.offset))
-        })
+        });
+        committed.chain(self.undecided.positions())
     }
 
     /// Of one group, by topic.

@@ -76,6 +76,19 @@ impl UndecidedOffsets {
         self.groups.contains_key(group)
     }
 
+    /// See [`crate::Groups::positions`].
+    pub fn positions(&self) -> impl Iterator<Item = (&str, TopicId, i32, i64)> {
+        let all = self.groups.values().flat_map(|producers| producers.values()).flatten();
+        all.map(|((topic, partition), it)| (topic.as_str(), it.topic_id, *partition, it.offset.offset))
+    }
+
+    /// Each producer that has offsets, with the number of its earliest write.
+    pub fn open(&self) -> BTreeMap<i64, i64> {
+        let offsets = self.groups.values().flat_map(|producers| producers.iter());
+        let writes = offsets.flat_map(|(producer, offsets)| offsets.values().map(|it| (*producer, it.write)));
+        BTreeSet::from_iter(writes).into_iter().rev().collect()
+    }
+
     /// Whether this transaction of the producer is over.
     pub fn is_over(&self, producer_id: i64, number: u64) -> bool {
         self.ended.includes(producer_id, number)

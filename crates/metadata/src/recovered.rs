@@ -89,6 +89,7 @@ impl Metadata {
         if state.cluster_version >= ClusterVersion::V3 {
             state.schemas.skip_ids();
         }
+        state.setbacks += u32::from(state.cluster_version >= ClusterVersion::V6);
         // Watchers may have seen changes that are gone: they have to list anew.
         state.kv.forget_history(state.revision());
         let context = Context { index: state.applied, now: survival.now, silent: &[] };

@@ -132,6 +132,7 @@ impl Metadata {
         partition.resumes_at = partition.resumes_at.max(resumes_at);
         partition.replicas.iter_mut().for_each(|it| it.retired = revival.gives_up(it.replica));
         partition.stop_balancing();
+        self.setbacks += u32::from(!group.is_volume());
         self.publish(context, &topic, event);
         Ok(CommandResult::Done)
     }

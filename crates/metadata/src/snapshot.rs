@@ -137,6 +137,8 @@ struct Snapshot {
     tiers: Option<crate::tiers::Tiers>,
     #[n(75)]
     conditions: Option<BTreeMap<NodeId, crate::NodeCondition>>,
+    #[n(76)]
+    setbacks: Option<u32>,
     #[n(74)]
     predates_balancing: Option<bool>,
     #[n(40)]
@@ -198,6 +200,7 @@ impl Metadata {
             links,
             tiers,
             conditions,
+            setbacks,
             predates_balancing,
             apps,
             jobs,
@@ -250,6 +253,7 @@ impl Metadata {
             secrets: optional_table(secrets),
             webhooks: optional_table(webhooks),
             links: optional_table(links),
+            setbacks: Some(*setbacks).filter(|count| *count > 0),
             conditions: (!conditions.is_empty()).then(|| conditions.clone().into_iter().collect()),
             tiers: Some(crate::tiers::Tiers::clone(tiers)).filter(|it| *it != Default::default()),
             predates_balancing: predates_balancing.then_some(true),
@@ -347,6 +351,7 @@ impl From<Snapshot> for Metadata {
             links,
             tiers,
             conditions,
+            setbacks,
             predates_balancing,
             images,
             image_copies,
@@ -387,6 +392,7 @@ impl From<Snapshot> for Metadata {
             secrets: secrets.into_iter().flatten().collect(),
             webhooks: webhooks.into_iter().flatten().collect(),
             links: links.into_iter().flatten().collect(),
+            setbacks: setbacks.unwrap_or(0),
             conditions: conditions.into_iter().flatten().collect(),
             tiers: tiers.unwrap_or_default().into(),
             predates_balancing: predates_balancing.unwrap_or(false),

@@ -53,6 +53,7 @@ fn tell_of(done: &Recovered, report: &Report, data_dir: &Path, format: Format) -
         "incarnation": done.incarnation, "recovery": done.recovery, "old_journal": done.old_journal,
         "nodes_removed": gone.len(), "nodes_lost": gone, "partitions_lost": lost,
         "vms_stopped": report.vms_elsewhere, "tokens_revoked": report.tokens,
+        "group_coordinators_lost": report.group_coordinators_elsewhere,
         "unusable_images": done.unusable_images.iter().map(|(volume, path)| json!({ "volume": volume, "path": path })).collect::<Vec<_>>(),
     });
     let mut text = format!(
@@ -63,6 +64,7 @@ fn tell_of(done: &Recovered, report: &Report, data_dir: &Path, format: Format) -
         text.push_str("\nRemoved for good; their data will be refused if they come back:\n");
         gone.iter().for_each(|member| text.push_str(&format!("  {}\n", called(member))));
     }
+    text.extend(lost_positions(report).map(|line| format!("\nLost:\n{line}")));
     if !done.unusable_images.is_empty() {
         text.push_str("\nThese replicas of volumes or their snapshots are inconsistent, but may be the last copies. Save them before you delete the old journal:\n");
         done.unusable_images
@@ -184,6 +186,16 @@ fn here(report: &Report) -> String {
 }
 
 /// What a recovery would lose.
+/// A line about the groups whose coordinator has no replica here. Their names are lost too.
+fn lost_positions(report: &Report) -> Option<String> {
+    let lost = Some(report.group_coordinators_elsewhere.len()).filter(|lost| *lost > 0)?;
+    let all = lost + report.group_coordinators_here.len();
+    Some(format!(
+        "  the positions of the groups, queues and jobs of {lost} of {all} coordinators: before consumers start, set each that \
+         `muster group list` lacks with `muster group reset`, or it may begin at the end and skip its backlog\n"
+    ))
+}
+
 fn losses(report: &Report) -> String {
     let mut text = "\nA recovery here loses for good:\n".to_owned();
     text.push_str("  everything that was acknowledged but had not reached this node\n");
@@ -193,6 +205,7 @@ fn losses(report: &Report) -> String {
     for lost in report.lost() {
         text.push_str(&format!("  partition {}: it has no replica here and starts again empty\n", name(lost)));
     }
+    text.extend(lost_positions(report));
     for volume in &report.volumes_elsewhere {
         text.push_str(&format!("  volume {volume}: it has no usable copy here; its files on other nodes stay\n"));
     }

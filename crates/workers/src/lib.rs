@@ -35,6 +35,7 @@ mod images;
 pub mod limits;
 mod links;
 mod offsets_topic;
+mod orphans;
 mod pace;
 pub mod ports;
 mod producer;
@@ -112,6 +113,7 @@ impl Workers {
             ("jobs/each", each::run(services.clone(), consoles.clone()).boxed()),
             ("links", links::run(services, ports)),
             ("secrets/keys", cluster_keys::run(context.clone(), ports.secrets.clone()).boxed()),
+            ("transactions/orphans", orphans::run(context.clone()).boxed()),
             ("vms/consoles", consoles::run(context.clone(), console_queue).boxed()),
             ("vms/images", images.clone().run().boxed()),
             ("vms/volumes", volumes::run(context.clone(), ports.volumes.clone()).boxed()),

@@ -66,6 +66,9 @@ pub struct TransactionRecord {
     /// When the record last changed.
     #[n(7)]
     pub changed: i64,
+    /// The cluster's [setbacks](crate::Settings::setbacks) when the producer was initialized. Since cluster version 6.
+    #[n(8)]
+    pub setbacks: Option<u32>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
@@ -134,6 +137,12 @@ impl TransactionRecord {
             Phase::Ended { commit: true } => TransactionState::CompleteCommit,
             Phase::Ended { commit: false } => TransactionState::CompleteAbort,
         }
+    }
+
+    /// Whether the producer id may have a transaction that this record, or a partition, has forgotten the end of. The marker of
+    /// its next one would end that one too, so it must have no other.
+    pub(super) fn is_retired(&self, settings: &crate::Settings) -> bool {
+        self.setbacks.unwrap_or(0) < settings.setbacks
     }
 
     fn size(&self) -> usize {

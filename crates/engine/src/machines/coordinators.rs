@@ -371,6 +371,7 @@ impl CoordinatorView<'_> {
             offsets_retention: Millis(number(&cluster_settings::OFFSETS_RETENTION_MINUTES).saturating_mul(60_000)),
             transaction_timeout_max: Millis(number(&cluster_settings::TRANSACTION_TIMEOUT_MAX)),
             transactional_id_retention: Millis(number(&cluster_settings::TRANSACTIONAL_ID_EXPIRATION)),
+            setbacks: self.topics.metadata.setbacks,
         }
     }
 

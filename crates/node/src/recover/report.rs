@@ -1,5 +1,6 @@
 //! What a survivor says of itself, so that survivors can be compared, and how they compare.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use base::NodeId;
@@ -29,6 +30,12 @@ pub struct Report {
     /// All members, as this node knows them.
     pub members: Vec<MemberReport>,
     pub partitions: Vec<PartitionReport>,
+    /// The coordinators of consumer groups that have a replica here, by number.
+    #[serde(default)]
+    pub group_coordinators_here: BTreeSet<u32>,
+    /// Those that have none. A recovery loses the positions of their groups, queues and jobs.
+    #[serde(default)]
+    pub group_coordinators_elsewhere: BTreeSet<u32>,
     /// VMs that ran on other nodes: they are stopped by a recovery.
     pub vms_elsewhere: Vec<String>,
     /// Volumes on other nodes: they are lost by a recovery.
@@ -113,6 +120,13 @@ impl Report {
                 voter: remains.voter,
             }),
         });
+        let coordinators = |is_here| {
+            let all = state
+                .partitions
+                .values()
+                .filter(|it| it.coordinates == Some(metadata::CoordinatorKind::ConsumerGroups));
+            all.filter(|it| survivor.partitions.contains_key(&it.group) == is_here).map(|it| it.partition).collect()
+        };
         let losses = survivor.losses();
         let volumes = state.volumes.values().filter(|volume| {
             volume.group().map_or(volume.node != survivor.node, |group| !survivor.partitions.contains_key(&group))
@@ -130,6 +144,8 @@ impl Report {
             meta: LogReport::of(&survivor.meta),
             members: members.collect(),
             partitions: partitions.collect(),
+            group_coordinators_here: coordinators(true),
+            group_coordinators_elsewhere: coordinators(false),
             vms_elsewhere: vms.collect(),
             volumes_elsewhere: volumes.map(|volume| volume.name.clone()).collect(),
             tokens: losses.tokens,
@@ -191,6 +207,12 @@ pub fn compare(mine: &Report, others: &[Report]) -> Comparison {
                  {my_term}, index {my_index}. Recover that node instead"
             ));
         }
+        let only_there = other.group_coordinators_here.intersection(&mine.group_coordinators_elsewhere).count();
+        if only_there > 0 {
+            found.warnings.push(format!(
+                "{who} has the positions of consumer groups from {only_there} of the coordinators that this node lacks"
+            ));
+        }
         for partition in &other.partitions {
             let same = |it: &&PartitionReport| (&it.topic, it.partition) == (&partition.topic, partition.partition);
             let here = mine.partitions.iter().find(same).and_then(|it| it.here);
@@ -229,6 +251,8 @@ mod tests {
             meta: log(meta.0, meta.1),
             members: Vec::new(),
             partitions: vec![PartitionReport { topic: "t".into(), partition: 0, replicas: vec![1, 2], here }],
+            group_coordinators_here: BTreeSet::new(),
+            group_coordinators_elsewhere: BTreeSet::new(),
             vms_elsewhere: Vec::new(),
             volumes_elsewhere: Vec::new(),
             tokens: 0,

@@ -398,13 +398,16 @@ fn a_cluster_of_five_outlives_two_of_the_three_replicas_of_its_topics() {
         let mut cluster = Cluster::start(folder, 5)?;
         let shell = testkit::tiers::shell(folder, &cluster);
         shell.run("muster tier configure $PWD/store; muster topic create orders --replication-factor 3 $TIERED")?;
-        for topic in ["orders", "muster.events"] {
+        let client = format!("{}; transact() {{ client $BROKERS transact till \"$@\"; }}", crate::links::client()?);
+        let shell = shell.with(&client);
+        shell.run("muster topic create till --replication-factor 3")?;
+        for topic in ["orders", "till", "muster.events"] {
             shell.soon_says(
                 &format!("muster topic reassign {topic} --partition 0 --to node1 --to node2 --to node3 --wait"),
                 "",
             )?;
         }
-        shell.run("muster topic produce orders kept")?;
+        shell.run("muster topic produce orders kept; transact open")?;
         shell.soon_says("offloaded orders", "true")?;
         shell.soon_says("muster node can-restart node2", "")?;
         cluster.nodes[1].kill()?;
@@ -415,6 +418,8 @@ fn a_cluster_of_five_outlives_two_of_the_three_replicas_of_its_topics() {
             )?;
             shell.soon_says(&format!("tier orders '.offloaded_records >= {round}'"), "true")?;
         }
+        // The survivor lacks the marker that aborts the open transaction.
+        shell.soon_says("transact abort", "")?;
         // They have different coordinators, some of which outlive the two nodes.
         shell.soon_says("for group in a b c d e f; do muster topic consume orders --group $group; done", "")?;
         cluster.nodes[0].kill()?;
@@ -432,6 +437,8 @@ fn a_cluster_of_five_outlives_two_of_the_three_replicas_of_its_topics() {
         shell.run("muster topic produce orders after; muster topic create later")?;
         shell.soon_says("offloaded orders", "true")?;
         shell.says("consume orders | xargs", "kept after")?;
+        shell.soon_says("transact commit", "")?;
+        shell.soon_says("consume till | cut -c1-6 | uniq | xargs echo read", "read commit\n")?;
         shell.run("for group in a b c d e f; do muster topic consume orders --group $group | grep after; done")?;
         shell
             .soon_says("consume muster.events | grep -c -e partition.revived -e '\"later\"' | xargs test 2 -lt", "")?;

@@ -7,7 +7,7 @@ use base::limits::TRANSACTION_MARKER_RETRY;
 use base::simulation::{Plant, planted};
 
 use super::init::new_producer;
-use super::partitions::is_not;
+use super::partitions::{in_use, is_not};
 use super::{Busy, Handled, TransactionAction, TransactionCoordinator, TransactionsView, Writing};
 use crate::limits::TRANSACTION_RETRY;
 use crate::{
@@ -19,7 +19,7 @@ impl TransactionCoordinator {
     /// EndTxn. Under the first protocol the epoch stays, so a second request under it is taken for a repeat. Under the second one,
     /// a repeat comes under the previous epoch, and the present one means the next transaction.
     pub(super) fn end_transaction(&mut self, view: &TransactionsView<'_>, ticket: Ticket, end: &End) -> Handled {
-        let record = view.transactions.get(&end.id).ok_or(TransactionError::InvalidProducerIdMapping)?;
+        let record = in_use(view, &end.id)?;
         let repeated = end.raises_epoch && record.previous == Some(end.producer);
         if record.producer != end.producer && !repeated && !planted(Plant::FencedProducerEnds) {
             return Err(is_not(record, end.producer));

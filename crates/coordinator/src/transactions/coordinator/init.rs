@@ -18,6 +18,7 @@ impl TransactionCoordinator {
             return Err(TransactionError::InvalidTransactionTimeout);
         }
         let record = view.transactions.get(&id);
+        let is_retired = record.is_some_and(|record| record.is_retired(&view.settings));
         if let (Some(record), Some(named)) = (record, named) {
             let repeated = record.previous == Some(named);
             // Kafka lets everybody with the right producer id abort an open transaction, those with an old epoch included.
@@ -25,7 +26,7 @@ impl TransactionCoordinator {
                 return Err(TransactionError::ProducerFenced);
             }
             let is_settled = self.busy(&id).is_none() && !matches!(record.phase, Phase::Ending { .. });
-            if repeated && is_settled && record.producer.can_be_given() {
+            if repeated && is_settled && record.producer.can_be_given() && !is_retired {
                 return Ok(Some(TransactionsReply::Producer(record.producer)));
             }
         }
@@ -44,7 +45,7 @@ impl TransactionCoordinator {
             Some((_, Phase::Empty | Phase::Ended { .. })) | None => {}
         }
         let producer = match record {
-            Some(record) if !record.producer.is_exhausted() => record.producer.raised(),
+            Some(record) if !record.producer.is_exhausted() && !is_retired => record.producer.raised(),
             None if view.transactions.size() > COORDINATOR_BYTES_MAX => return Err(TransactionError::Busy),
             _ => new_producer(view)?,
         };
@@ -58,6 +59,7 @@ impl TransactionCoordinator {
             partitions: Default::default(),
             started,
             changed: view.now.wall.0,
+            setbacks: Some(view.settings.setbacks).filter(|count| *count > 0),
         };
         let waiting = vec![(ticket, TransactionsReply::Producer(producer))];
         self.propose(Busy::Changing, TransactionsCommand::Put { id, record: new }, waiting);

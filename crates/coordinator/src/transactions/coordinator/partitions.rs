@@ -75,7 +75,7 @@ pub(super) fn verify(
 
 /// The producer's record, unless its transaction is ending.
 fn find<'a>(view: &TransactionsView<'a>, of: &InPartitions) -> Result<&'a TransactionRecord, TransactionError> {
-    let record = view.transactions.get(&of.id).ok_or(TransactionError::InvalidProducerIdMapping)?;
+    let record = in_use(view, &of.id)?;
     if record.producer != of.producer {
         return Err(is_not(record, of.producer));
     }
@@ -83,6 +83,12 @@ fn find<'a>(view: &TransactionsView<'a>, of: &InPartitions) -> Result<&'a Transa
         return Err(TransactionError::ConcurrentTransactions);
     }
     Ok(record)
+}
+
+/// The record of a transactional id, unless its producer has to be initialized first.
+pub(super) fn in_use<'a>(view: &TransactionsView<'a>, id: &str) -> Result<&'a TransactionRecord, TransactionError> {
+    let record = view.transactions.get(id).filter(|record| !record.is_retired(&view.settings));
+    record.ok_or(TransactionError::InvalidProducerIdMapping)
 }
 
 /// Why this is not the producer that has the transactional id.

@@ -253,10 +253,16 @@ fn the_metrics_agree_with_the_files_of_the_store() {
         let stored = number("cat store/tiers/*/*/0* | wc -c")?;
         soon_is("tier_uploaded_bytes_total", stored)?;
         soon_is("tier_pending_bytes", 0)?;
-        soon_is("tier_downloaded_bytes_total", 0)?;
+        // Objects are read back before their records leave the disk.
+        soon_is("tier_downloaded_bytes_total", stored)?;
         // The second consumer is served from the cache.
         shell.run("dump orders > first; dump orders | cmp - first")?;
-        soon_is("tier_downloaded_bytes_total", stored)?;
+        let downloaded = || number("metric tier_downloaded_bytes_total");
+        testkit::wait_until(crate::support::PATIENCE, "the records are downloaded once more", || {
+            let bytes = downloaded()?;
+            anyhow::ensure!((stored + 5_000_000..=2 * stored).contains(&bytes), "{bytes} of {stored}");
+            Ok(())
+        })?;
 
         let objects = number("ls store/tiers/*/*/0* | wc -l")?;
         assert!(objects > 1, "{objects}");

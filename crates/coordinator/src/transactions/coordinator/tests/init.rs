@@ -26,6 +26,22 @@ fn a_producer_goes_on_after_an_error_unless_it_was_replaced() {
 }
 
 #[test]
+fn after_a_setback_a_producer_id_ends_nothing_and_begins_nothing() {
+    let mut world = World::new();
+    let old = world.init(None).expect("an id");
+    world.add(old, ORDERS).expect("it begins");
+    world.settings.setbacks = 1;
+    assert_eq!(world.end(old, true), Err(InvalidProducerIdMapping));
+    assert_eq!(world.add(old, BILLS), Err(InvalidProducerIdMapping));
+    assert_eq!(world.init(Some(old)), Err(ConcurrentTransactions));
+    assert!(matches!(world.told[..], [(ORDERS, Marker { commit: false, .. })]));
+    world.confirm_all();
+    let new = producer(5_001, 0);
+    assert_eq!(world.init(Some(old)), Ok(new));
+    assert!(world.add(new, ORDERS).is_ok());
+}
+
+#[test]
 fn a_new_instance_aborts_the_open_transaction() {
     let mut world = World::new();
     let old = world.init(None).expect("an id");

@@ -19,6 +19,7 @@ const ORDERS: GroupId = GroupId(7);
 const BILLS: GroupId = GroupId(8);
 
 struct World {
+    settings: Settings,
     transactions: Transactions,
     now: Now,
     coordinator: TransactionCoordinator,
@@ -37,7 +38,7 @@ struct World {
 macro_rules! call {
     ($world:expr, $method:ident $(, $argument:expr)*) => {{
         let id = Cell::new(Some($world.next_id));
-        let view = TransactionsView { settings: Settings::DEFAULT, transactions: &$world.transactions, now: $world.now, producer_id: &id };
+        let view = TransactionsView { settings: $world.settings, transactions: &$world.transactions, now: $world.now, producer_id: &id };
         let actions = $world.coordinator.$method(&view $(, $argument)*);
         $world.next_id += i64::from(id.get().is_none());
         $world.carry_out(actions);
@@ -57,6 +58,7 @@ impl World {
         };
         let coordinator = TransactionCoordinator::begin(&view);
         World {
+            settings: Settings::DEFAULT,
             transactions,
             now,
             coordinator,
