@@ -21,7 +21,7 @@ pub struct Settings {
     pub transaction_timeout_max: Millis,
     /// `transactional.id.expiration.ms`
     pub transactional_id_retention: Millis,
-    /// How often the cluster may have lost entries of coordinators or partitions. Each time retires all transactional producers.
+    /// Rises whenever the cluster may have lost entries of coordinators or partitions, which retires all transactional producers.
     pub setbacks: u32,
 }
 

@@ -14,6 +14,9 @@ use crate::limits::{RECOVERY_EPOCHS_SKIPPED, RECOVERY_NODES_SKIPPED};
 use crate::state::NextIds;
 use crate::{Metadata, NodeLifecycle, PartitionRecord, ReplicaRecord};
 
+/// The survivor's coordinators may know of revivals that its tables lack, at most one for each partition.
+const SETBACKS_SKIPPED: u32 = 1_000_000;
+
 /// What the survivor brings.
 #[derive(Clone, Copy, Debug)]
 pub struct Survival<'a> {
@@ -89,7 +92,9 @@ impl Metadata {
         if state.cluster_version >= ClusterVersion::V3 {
             state.schemas.skip_ids();
         }
-        state.setbacks += u32::from(state.cluster_version >= ClusterVersion::V6);
+        if state.cluster_version >= ClusterVersion::V6 {
+            state.setbacks = state.setbacks.saturating_add(SETBACKS_SKIPPED);
+        }
         // Watchers may have seen changes that are gone: they have to list anew.
         state.kv.forget_history(state.revision());
         let context = Context { index: state.applied, now: survival.now, silent: &[] };

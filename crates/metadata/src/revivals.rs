@@ -12,6 +12,9 @@ use serde_json::json;
 use crate::apply::{Applied, Context, Refusal, not_found, refuse};
 use crate::{CommandResult, Metadata, NodeLifecycle, PartitionRecord, ReplicaRecord};
 
+/// Clients may commit any number. A higher one was never read, and would take too many empty batches to reach.
+const POSITION_MAX: i64 = 1 << 44;
+
 /// The last time that a group went on from a single replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Revival {
@@ -84,7 +87,7 @@ impl Metadata {
             let topic = self.topics.get(name).filter(|topic| topic.topic_id == id)?;
             Some((*topic.partitions.get(usize::try_from(partition).ok()?)?, offset))
         };
-        positions.filter_map(place).sorted_unstable().collect()
+        positions.filter_map(place).filter(|(_, offset)| *offset <= POSITION_MAX).sorted_unstable().collect()
     }
 
     /// A running guest remembers writes that the survivor may lack, and would corrupt its file system by building on them.
@@ -132,7 +135,7 @@ impl Metadata {
         partition.resumes_at = partition.resumes_at.max(resumes_at);
         partition.replicas.iter_mut().for_each(|it| it.retired = revival.gives_up(it.replica));
         partition.stop_balancing();
-        self.setbacks += u32::from(!group.is_volume());
+        self.setbacks = self.setbacks.saturating_add(u32::from(!group.is_volume()));
         self.publish(context, &topic, event);
         Ok(CommandResult::Done)
     }

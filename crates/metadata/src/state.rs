@@ -18,7 +18,7 @@ pub struct Metadata {
     pub cluster_incarnation: Incarnation,
     /// Which recovery that incarnation came of, if there was one.
     pub recovery: Option<RecoveryId>,
-    /// How often a recovery or a revival may have cost partitions their last entries. Since cluster version 6.
+    /// Rises whenever a recovery or a revival may have cost partitions their last entries. Since cluster version 6.
     pub setbacks: u32,
     /// Index of `__meta` whose effect this contains.
     pub applied: u64,

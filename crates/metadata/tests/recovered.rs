@@ -118,3 +118,12 @@ fn schema_ids_that_others_may_have_given_out_are_skipped() {
         recovered(&state, 0).schemas.apply(0, &Change::Register { subject: "s".into(), version: 1, id: None, schema });
     assert_eq!(result, CommandResult::SchemaRegistered { id: RECOVERY_IDS_SKIPPED as u32 + 1 });
 }
+
+#[test]
+fn the_furthest_position_counts_unless_nobody_can_have_read_so_far() {
+    let state = survivor();
+    let topic = &state.topics["a"];
+    let positions = [500, i64::MAX, 400].map(|offset| ("a", topic.topic_id, 0, offset));
+    let of_a_namesake = ("a", TopicId([99; 16]), 0, 900);
+    assert_eq!(state.furthest(positions.into_iter().chain([of_a_namesake])), [(topic.partitions[0], 500)].into());
+}

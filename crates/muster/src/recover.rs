@@ -185,17 +185,18 @@ fn here(report: &Report) -> String {
     text
 }
 
-/// What a recovery would lose.
 /// A line about the groups whose coordinator has no replica here. Their names are lost too.
 fn lost_positions(report: &Report) -> Option<String> {
     let lost = Some(report.group_coordinators_elsewhere.len()).filter(|lost| *lost > 0)?;
     let all = lost + report.group_coordinators_here.len();
     Some(format!(
-        "  the positions of the groups, queues and jobs of {lost} of {all} coordinators: before consumers start, set each that \
-         `muster group list` lacks with `muster group reset`, or it may begin at the end and skip its backlog\n"
+        "  the positions of the groups, queues and jobs of {lost} of {all} coordinators: each that `muster group list` lacks may begin \
+         at the end, and skip its backlog\n  Before consumers start, set such a group or job with `muster group reset`, and a queue with \
+         `muster group configure NAME --config share.auto.offset.reset=earliest`\n"
     ))
 }
 
+/// What a recovery would lose.
 fn losses(report: &Report) -> String {
     let mut text = "\nA recovery here loses for good:\n".to_owned();
     text.push_str("  everything that was acknowledged but had not reached this node\n");

@@ -141,15 +141,21 @@ async fn abort_orphans(
     known: &BTreeSet<i64>,
 ) -> Result<()> {
     let open = open_in(context, group).await?;
-    suspects.retain(|suspect| open.contains(suspect));
-    for &Open { producer_id, epoch, .. } in suspects.iter().filter(|it| !known.contains(&it.producer_id)) {
+    let orphans = Vec::from_iter(suspects.intersection(&open).copied().filter(|it| !known.contains(&it.producer_id)));
+    // A plain commit may have replaced an orphan's earliest offsets, so it stays a suspect under its new start.
+    let producers = BTreeSet::from_iter(suspects.iter().map(|it| it.producer_id).filter(|id| !known.contains(id)));
+    *suspects = open.into_iter().filter(|it| suspects.contains(it) || producers.contains(&it.producer_id)).collect();
+    for Open { producer_id, epoch, .. } in orphans {
         let marker = Marker { producer_id, epoch, number: None, commit: false };
-        context.request(REQUEST_DEADLINE_DEFAULT, Target::Here, Request::EndTransaction { group, marker }).await?;
-        tracing::warn!(
-            group = group.0,
-            producer_id,
-            "a transaction is aborted, because no coordinator knows it any more"
-        );
+        let reply =
+            context.request(REQUEST_DEADLINE_DEFAULT, Target::Here, Request::EndTransaction { group, marker }).await?;
+        if !matches!(reply, Reply::Groups(GroupsReply::Refused(_))) {
+            tracing::warn!(
+                group = group.0,
+                producer_id,
+                "a transaction is aborted, because no coordinator knows it any more"
+            );
+        }
     }
     Ok(())
 }

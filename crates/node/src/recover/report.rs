@@ -279,6 +279,9 @@ mod tests {
         check(one((2, 90), None), two((3, 10), None), Some("has newer data"), None);
         check(one((2, 9), Some((2, 5))), two((2, 9), Some((2, 6))), None, Some("has 7 records of t/0, this node 7"));
         check(one((2, 9), None), two((2, 9), Some((1, 2))), None, Some("this node none"));
+        let mine = Report { group_coordinators_elsewhere: [3, 4].into(), ..one((2, 9), None) };
+        let other = Report { group_coordinators_here: [2, 3].into(), ..two((2, 9), None) };
+        check(mine, other, None, Some("from 1 of the coordinators"));
         let other = Report { cluster: "cd".into(), ..two((9, 9), None) };
         check(one((2, 9), None), other, Some("another cluster"), None);
         let other = Report { incarnation: 1, ..two((1, 1), None) };

@@ -65,7 +65,9 @@ async fn ask(call: &Call<Ports>, metadata: &Metadata, needs_positions: bool) -> 
 
 /// How far groups have read in the lost partitions. It is unknown while one of their coordinators has no leader.
 fn positions<'a>(metadata: &Metadata, statuses: &[&'a NodeStatus]) -> Option<Vec<&'a BTreeMap<GroupId, i64>>> {
-    let views = || statuses.iter().flat_map(|status| &status.groups);
+    // A node with older tables may not know yet which partitions are lost.
+    let informed = || statuses.iter().filter(|status| status.meta_applied >= metadata.applied);
+    let views = || informed().flat_map(|status| &status.groups);
     let told_by = |coordinator: &GroupId| {
         let leaders = views().filter(|view| view.group == *coordinator && view.positions_in_lost.is_some());
         leaders.max_by_key(|view| view.term)?.positions_in_lost.as_ref()

@@ -84,6 +84,19 @@ impl TransactionCoordinator {
         self.propose(Busy::Changing, TransactionsCommand::Put { id: id.to_owned(), record }, waiting);
     }
 
+    /// Retired producers can end nothing, so their transactions need not wait for the timeout.
+    pub(super) fn time_out_retired(&mut self, view: &TransactionsView<'_>) {
+        if self.setbacks == view.settings.setbacks {
+            return;
+        }
+        self.setbacks = view.settings.setbacks;
+        for (id, record) in view.transactions.iter() {
+            if record.phase == Phase::Ongoing && record.is_retired(&view.settings) {
+                self.wake(id, view.now.mono);
+            }
+        }
+    }
+
     /// It is time to do something about a transaction.
     pub(super) fn is_due(&mut self, view: &TransactionsView<'_>, id: &str) {
         let Some(record) = view.transactions.get(id) else { return };

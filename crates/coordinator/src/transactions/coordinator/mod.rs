@@ -64,6 +64,8 @@ pub struct TransactionCoordinator {
     /// The transactions that partitions are told the ends of, with their transactional ids.
     ending: BTreeMap<InTransaction, String>,
     expiry: Expiry,
+    /// The transactions from before this many setbacks are being aborted.
+    setbacks: u32,
 }
 
 #[derive(Debug, Default)]
@@ -105,6 +107,7 @@ impl TransactionCoordinator {
             actions: Vec::new(),
             ending: BTreeMap::new(),
             expiry: Expiry::begin(view.now.mono),
+            setbacks: 0,
         };
         for (id, record) in view.transactions.iter().filter(|_| !planted(Plant::TransactionsNotResumed)) {
             coordinator.go_on(id, Some(record), view.now.mono);
@@ -119,6 +122,7 @@ impl TransactionCoordinator {
         ticket: Ticket,
         request: TransactionsRequest,
     ) -> Vec<TransactionAction> {
+        self.time_out_retired(view);
         self.open.insert(ticket);
         if self.open.len() > COORDINATOR_REQUESTS_MAX {
             self.refuse(ticket, TransactionError::Busy);

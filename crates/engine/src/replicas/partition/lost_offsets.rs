@@ -10,9 +10,6 @@ use crate::RequestError;
 use crate::errors::error;
 use crate::replicas::Replicas;
 
-/// Clients may commit any number. A position further beyond the end was never read, and would take too many batches.
-const SKIPPED_MAX: i64 = 1 << 40;
-
 pub(super) fn not_yet_skipped() -> RequestError {
     error(ErrorCode::Busy, "the partition first skips the offsets of lost records")
 }
@@ -25,8 +22,7 @@ impl Replicas {
         let from = partition.next_offset();
         // A link and a restore bring the offsets with their records.
         let assigns_offsets = !self.is_mirror(group) && !self.metadata.is_restoring(group);
-        let is_due = assigns_offsets && (1..=SKIPPED_MAX).contains(&to.saturating_sub(from));
-        let Some(term) = partition.leading().filter(|_| is_due) else { return false };
+        let Some(term) = partition.leading().filter(|_| assigns_offsets && from < to) else { return false };
         let batches = without_gaps(&[], from, to).expect("there is no batch that could be out of order");
         for batch in partition.stage_restored(&batches).unwrap_or_default() {
             if self.propose(Proposal { group, term, kind: EntryKind::Batch, data: batch.data.clone() }, now).is_err() {

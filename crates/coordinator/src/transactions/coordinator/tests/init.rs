@@ -33,7 +33,7 @@ fn after_a_setback_a_producer_id_ends_nothing_and_begins_nothing() {
     world.settings.setbacks = 1;
     assert_eq!(world.end(old, true), Err(InvalidProducerIdMapping));
     assert_eq!(world.add(old, BILLS), Err(InvalidProducerIdMapping));
-    assert_eq!(world.init(Some(old)), Err(ConcurrentTransactions));
+    world.pass(Millis(1));
     assert!(matches!(world.told[..], [(ORDERS, Marker { commit: false, .. })]));
     world.confirm_all();
     let new = producer(5_001, 0);
