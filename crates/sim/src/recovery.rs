@@ -66,7 +66,10 @@ pub fn recover_in_the_middle(cfg: &SimConfig) -> Result<Lives, Violation> {
     };
     let lost = survivors.next();
     let (end, life) = revive(before, survivor, lost).map_err(wrong)?;
-    let mut world = World::of(cfg.clone(), life.nodes, life.checks);
+    // Only workers abort the transactions that the survivor has forgotten, so a light workload brings them along.
+    let has_transactions = cfg.has(Workload::Compaction) || cfg.has(Workload::Transactions);
+    let second = cfg.clone().with(has_transactions.then_some(Workload::ClusterKeys));
+    let mut world = World::of(second, life.nodes, life.checks);
     world.clients.iter_mut().zip(life.leases).for_each(|(client, lease)| client.inherit(lease));
     world.pipelined.iter_mut().for_each(Pipelined::begin_anew);
     world.run();

@@ -129,7 +129,11 @@ impl World {
         let now = self.queue.now;
         let is_moving = self.checks.commands.last().is_some_and(|state| self.unsettled_move(state).is_some());
         now < *self.background.settle_by.get_or_insert(now + SETTLE)
-            && (is_moving || self.replicas_move() || self.misplaced().is_some() || self.unsettled_image().is_some())
+            && (is_moving
+                || self.may_have_orphan()
+                || self.replicas_move()
+                || self.misplaced().is_some()
+                || self.unsettled_image().is_some())
     }
 
     /// The faults and operators' actions that the background work has met.

@@ -26,6 +26,16 @@ pub(super) struct Replica {
 }
 
 impl World {
+    /// Whether the compacted topic has an open transaction that a setback may have left to the workers.
+    #[must_use]
+    pub fn may_have_orphan(&self) -> bool {
+        let Some(group) = self.compacted_group() else { return false };
+        let mut there =
+            self.keyed.replicas.iter().filter(|(node, _)| self.checks.partitions.view(**node, group).is_some());
+        self.checks.commands.last().is_some_and(|state| state.setbacks > 0)
+            && there.any(|(_, it)| it.reader.last_stable_offset() < it.reader.high_watermark())
+    }
+
     /// A node has news for the readers of a partition.
     pub fn keyed_see(&mut self, node: NodeIx, group: GroupId, update: &Update) {
         if !self.cfg.has(Workload::Compaction) || self.compacted_group() != Some(group) {

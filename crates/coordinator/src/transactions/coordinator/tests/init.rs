@@ -37,7 +37,7 @@ fn after_a_setback_a_producer_id_ends_nothing_and_begins_nothing() {
     assert!(matches!(world.told[..], [(ORDERS, Marker { commit: false, .. })]));
     world.confirm_all();
     let new = producer(5_001, 0);
-    assert_eq!(world.init(Some(old)), Ok(new));
+    assert_eq!(world.init(None), Ok(new));
     assert!(world.add(new, ORDERS).is_ok());
 }
 
