@@ -84,9 +84,13 @@ impl UndecidedOffsets {
 
     /// Each producer that has offsets, with the number of its earliest write.
     pub fn open(&self) -> BTreeMap<i64, i64> {
-        let offsets = self.groups.values().flat_map(|producers| producers.iter());
-        let writes = offsets.flat_map(|(producer, offsets)| offsets.values().map(|it| (*producer, it.write)));
-        BTreeSet::from_iter(writes).into_iter().rev().collect()
+        let mut earliest = BTreeMap::new();
+        for (producer, offsets) in self.groups.values().flat_map(|producers| producers.iter()) {
+            for write in offsets.values().map(|it| it.write) {
+                earliest.entry(*producer).and_modify(|it: &mut i64| *it = write.min(*it)).or_insert(write);
+            }
+        }
+        earliest
     }
 
     /// Whether this transaction of the producer is over.

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use base::{ErrorCode, GroupId, NodeId, ReplicaId, TopicId};
 use compute::VmPhase;
-use itertools::Itertools;
 use minicbor::{Decode, Encode};
 use serde_json::json;
 
@@ -87,7 +86,11 @@ impl Metadata {
             let topic = self.topics.get(name).filter(|topic| topic.topic_id == id)?;
             Some((*topic.partitions.get(usize::try_from(partition).ok()?)?, offset))
         };
-        positions.filter_map(place).filter(|(_, offset)| *offset <= POSITION_MAX).sorted_unstable().collect()
+        let mut furthest = BTreeMap::new();
+        for (group, offset) in positions.filter_map(place).filter(|(_, offset)| *offset <= POSITION_MAX) {
+            furthest.entry(group).and_modify(|it: &mut i64| *it = offset.max(*it)).or_insert(offset);
+        }
+        furthest
     }
 
     /// A running guest remembers writes that the survivor may lack, and would corrupt its file system by building on them.

@@ -114,7 +114,7 @@ pub(super) fn read(node: NodeId, journals: &mut Journals<'_>) -> Result<Survivor
         unnamed: groups.keys().filter(|group| group.serial() > metadata.groups_given_out()).count(),
         metadata,
     };
-    let mut positions = BTreeSet::new();
+    let mut furthest = BTreeMap::new();
     for record in survivor.metadata.partitions.clone().values() {
         // Under another id it is what the group had removed before.
         let mine = |replica: &&metadata::ReplicaRecord| replica.node == node;
@@ -143,10 +143,12 @@ pub(super) fn read(node: NodeId, journals: &mut Journals<'_>) -> Result<Survivor
         })?;
         survivor.published = survivor.published.max(published);
         survivor.partitions.insert(record.group, remains);
-        positions.extend(survivor.metadata.furthest(partition.positions()));
+        for (group, offset) in survivor.metadata.furthest(partition.positions()) {
+            furthest.entry(group).and_modify(|it: &mut i64| *it = offset.max(*it)).or_insert(offset);
+        }
     }
     let end = |group: &GroupId| survivor.partitions.get(group).map_or(0, |remains| remains.next_offset);
-    survivor.read_beyond = positions.into_iter().filter(|(group, offset)| *offset > end(group)).collect();
+    survivor.read_beyond = furthest.into_iter().filter(|(group, offset)| *offset > end(group)).collect();
     Ok(survivor)
 }
 
