@@ -379,6 +379,7 @@ fn tiers() {
     let rewind = stream::tier::Rewind { revision: 4, offset: 2, remainder: Some(piece) };
     fixtures.value(V6, "Request:Offload", &TierRequest::Offload(2));
     fixtures.value(V6, "Request:Rewind", &TierRequest::Rewind(Box::new(rewind)));
+    fixtures.value(V6, "Request:Confirm", &TierRequest::Confirm);
     fixtures.each(
         |command| if matches!(command, TierCommand::Rewind(_)) { V6 } else { since },
         &[

@@ -293,6 +293,7 @@ impl World {
         self.count_reassignments(entry.index, before.as_ref());
         self.moves_see_command(entry.index, before.as_ref());
         self.failover_sees_command(entry.index);
+        self.revivals_see_command(entry.index, before.as_ref());
         self.correct_last_clock();
         self.took_note(entry.index, before.as_ref());
         self.background_sees_command(entry.index, before.as_ref());

@@ -325,15 +325,27 @@ impl SimConfig {
         let only = |faults: &[Fault]| FaultSet(faults.iter().copied().collect());
         let special = [
             (OF_LINKS, alone(&[Workload::Links], 30, only(&[Fault::Transfer]))),
+            (
+                &[Plant::LinkTrustsDeposedLeader],
+                alone(&[Workload::Links], 30, only(&[Fault::Partition, Fault::Transfer])),
+            ),
             (OF_BALANCE, SimConfig { nodes: 5, ..alone(&[Workload::Balance], 30, only(&[Fault::Transfer])) }),
             (
                 &[Plant::PlannersIgnoreStore],
                 SimConfig { nodes: 5, ..alone(&[Workload::Balance, Workload::Tiers], 20, only(&[Fault::Transfer])) },
             ),
+            (
+                &[Plant::TierTrustsDeposedLeader],
+                alone(&[Workload::Tiers], 30, only(&[Fault::Partition, Fault::Transfer])),
+            ),
             (OF_TIERS, alone(&[Workload::Tiers], 30, only(&[Fault::Transfer]))),
             (OF_CROWDING, SimConfig { nodes: 4, ..alone(&[Workload::Crowding], 3, only(&[Fault::Drift])) }),
             (&[Plant::SurvivorWaitsForRemoved], SimConfig { nodes: 2, ..alone(&[], 8, only(&[Fault::Destroy])) }),
             (&[Plant::LostMajorityNeverRevived], SimConfig { nodes: 5, ..alone(&[], 8, only(&[Fault::Destroy])) }),
+            (
+                &[Plant::LostOffsetsReused],
+                SimConfig { nodes: 5, clients: Some(2), ..alone(&[], 8, only(&[Fault::Destroy])) },
+            ),
             (&[Plant::MissingIndexNotRebuilt], SimConfig { clients: None, ..alone(&[], 8, only(&[Fault::LostFile])) }),
             // These bring their own outages.
             (

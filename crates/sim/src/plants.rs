@@ -57,7 +57,7 @@ impl Hunt {
 
 /// Mistakes in the product's code that are hard to find: most show only after more than 100 seeds, some after
 /// fewer as long as runs are drawn as they are.
-const RARE: [Plant; 15] = [
+const RARE: [Plant; 17] = [
     Plant::DamagedReadPassed,
     Plant::OnceForgotten,
     Plant::OldCheckpointRemovedEarly,
@@ -73,6 +73,8 @@ const RARE: [Plant; 15] = [
     Plant::ReadsTrustLease,
     Plant::TornFramesAccepted,
     Plant::LateEntryTakenForRetry,
+    Plant::TierTrustsDeposedLeader,
+    Plant::LinkTrustsDeposedLeader,
 ];
 
 /// Within how many seeds the simulator must find the mistake.
@@ -103,7 +105,7 @@ pub fn own_checker(mistake: Mistake) -> Option<&'static str> {
         Plant::LinkPositionsEarly | Plant::LinkDropsShareGroups | Plant::LinkIgnoresRefusedPositions => {
             links::POSITIONS
         }
-        Plant::LinkMissesNewPartition => links::NAMED,
+        Plant::LinkMissesNewPartition | Plant::LinkTrustsDeposedLeader => links::NAMED,
         Plant::LinkRefusesAfterOneRound => links::PROGRESS,
         Plant::ClustersShareProducerIds => links::CONFIRMED,
         Plant::MirroredAfterPromotion => links::FINAL,

@@ -14,6 +14,8 @@ use crate::world::World;
 
 /// The chance per million that a second machine burns, where that is possible.
 const SECOND_BURNS: u64 = 600_000;
+/// A revival claims that a group has read so many records more than the survivor has.
+const READ_BEYOND: i64 = 5;
 
 impl World {
     /// `first` is about to burn, and every group can spare it.
@@ -63,15 +65,30 @@ impl World {
         are_equal && is_at_rest && is_safe && nodes.len() == 3
     }
 
+    /// Tells the checker of partitions which offsets the command at `index` has given up.
+    pub fn revivals_see_command(&mut self, index: u64, before: Option<&Metadata>) {
+        let (Some(before), Some(after)) = (before, self.checks.commands.last()) else { return };
+        let Some(Command::ReviveGroup { group, .. }) = self.checks.commands.command(index).map(Command::body) else {
+            return;
+        };
+        let resumes_at = |state: &Metadata| state.partitions.get(group)?.resumes_at;
+        if let Some(offset) = resumes_at(after).filter(|_| resumes_at(before) != resumes_at(after)) {
+            self.checks.partitions.resumes_at(*group, offset);
+            self.stats.fault("revivals that skip offsets");
+        }
+    }
+
     /// Does what `muster node wait` advises for groups without a majority.
     pub fn revive_groups(&mut self) {
         let Some(state) = self.checks.commands.last() else { return };
         let lost = state.partitions.values().filter(|partition| state.has_lost_majority(partition));
+        let logs = &self.checks.partitions;
         let revive = |partition: &PartitionRecord| {
+            let group = partition.group;
             Some(Command::ReviveGroup {
-                group: partition.group,
+                group,
                 survivor: state.surviving_voters(partition).next()?.replica,
-                resumes_at: None,
+                resumes_at: logs.is_plain(group).then(|| logs.end(group) + READ_BEYOND),
             })
         };
         for command in Vec::from_iter(lost.filter_map(revive)) {

@@ -395,6 +395,10 @@ super::table! {
             "Local records are deleted without a look at their objects.",
         TierTakesNewerForOrphans "tier-takes-newer-for-orphans"
             "An old copy of a node uploads and deletes beside the objects of the original.",
+        TierTrustsDeposedLeader "tier-trusts-deposed-leader"
+            "A deposed leader takes its successor's objects for proof that the cluster is an old copy.",
+        LinkTrustsDeposedLeader "link-trusts-deposed-leader"
+            "A deposed leader of a mirror reports records as missed that its successor has copied.",
         BackupEndsAtLostObject "backup-ends-at-lost-object"
             "A backup saves nothing if the store has lost one object of a tier.",
         UnusedStoreKept "unused-store-kept"
@@ -457,6 +461,8 @@ super::table! {
             "An old copy of a cluster deletes the original's objects when it deletes their topic.",
         LostMajorityNeverRevived "lost-majority-never-revived"
             "A group that has lost two of three voters stays down, although the operator accepts the loss.",
+        LostOffsetsReused "lost-offsets-reused"
+            "After a revival, new records take offsets that a group has already passed.",
         PlannersIgnoreStore "planners-ignore-store"
             "The balancer gives a tiered partition to a node that lacks the store.",
         CopyIgnoresRoom "copy-ignores-room"

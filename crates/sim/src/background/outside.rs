@@ -235,7 +235,11 @@ impl Outside {
             self.counts.extend((verdict == Ok(true)).then_some("moves of the balancer"));
             self.check(balance::RULES, verdict.map(drop));
         }
-        self.mirrors.committed(command);
+        let verdict = self.mirrors.committed(command);
+        // A refused command reports nothing.
+        if before.links != after.links {
+            self.check(links::NAMED, verdict);
+        }
         self.volume.succeeded.extend(after.volumes.values().filter_map(|volume| volume.succeeded));
         self.webhooks.committed(after);
         self.holders.committed(after);

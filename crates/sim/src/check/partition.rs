@@ -51,8 +51,10 @@ struct Log {
     /// The last value of each producer that keeps order.
     last_values: BTreeMap<u64, u64>,
     unique: bool,
-    /// A restore has filled it. Only the checker of backups reads the records of batches with gaps.
+    /// A restore has filled it, or it skips offsets. Only the checker of backups reads the records of batches with gaps.
     has_gaps: bool,
+    /// Leaders after this epoch put no record below this offset.
+    resumption: Option<(i32, i64)>,
     /// Values of requests that were refused: nothing was written, said the answer.
     refused: BTreeSet<u64>,
     /// The values of a partition that no client writes to.
@@ -127,6 +129,19 @@ impl Partitions {
     /// A restore fills this partition, so its batches may cover offsets without records.
     pub fn expect_gaps(&mut self, group: GroupId) {
         self.logs.entry(group).or_default().has_gaps = true;
+    }
+
+    /// Whether only the plain producers and consumers use the partition.
+    #[must_use]
+    pub fn is_plain(&self, group: GroupId) -> bool {
+        self.logs.get(&group).is_some_and(|log| log.unique)
+    }
+
+    /// The partition is revived, and a group has a position at `offset`.
+    pub fn resumes_at(&mut self, group: GroupId, offset: i64) {
+        let log = self.logs.entry(group).or_default();
+        log.has_gaps = true;
+        log.resumption = Some((log.newest_epoch, offset));
     }
 
     /// A node has news for readers.
@@ -421,6 +436,13 @@ impl Log {
             && *newest > batch.leader_epoch
         {
             return Err(format!("the batch at offset {base} is of epoch {}, behind {newest}", batch.leader_epoch));
+        }
+        if let Some((epoch, offset)) = self.resumption
+            && batch.leader_epoch > epoch
+            && base < offset
+            && !decoded.values.is_empty()
+        {
+            return Err(format!("new records stand at offset {base}, though a group goes on at {offset}"));
         }
         let values: Vec<u64> =
             decoded.values.iter().filter_map(|v| v.as_slice().try_into().ok().map(u64::from_be_bytes)).collect();

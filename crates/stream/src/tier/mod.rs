@@ -79,6 +79,10 @@ pub enum TierRequest {
     /// Since cluster version 6.
     #[n(3)]
     Rewind(#[n(0)] Box<Rewind>),
+    /// Commits an entry that changes nothing, so the next status has all that any leader committed before. Only the leader's own
+    /// node asks this.
+    #[n(4)]
+    Confirm,
 }
 
 /// The records of a tiered partition that are on its disks.

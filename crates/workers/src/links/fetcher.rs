@@ -93,6 +93,12 @@ impl Mirror<'_> {
             .await
     }
 
+    /// Commits an entry that changes nothing. A deposed leader fails here, and must not judge the source by its outdated cursor:
+    /// nothing takes a stop or a reported loss back.
+    async fn confirm_leadership(&self) -> Result<()> {
+        self.ask(MirrorRequest::StartAt(0)).await.map(drop)
+    }
+
     fn report(&mut self, progress: Progress) {
         self.backoff.take_if(|_| progress.failure.is_none());
         self.link.all.mirrors.lock().insert(self.assignment.group, Progress { term: self.assignment.term, ..progress });
@@ -109,6 +115,7 @@ impl Mirror<'_> {
         if let Err(error) = &outcome
             && error.is_final()
         {
+            self.confirm_leadership().await?;
             self.link.step(LinkStep::Stop(self.assignment.group, error.to_string())).await?;
         }
         outcome.map_err(|error| obstacle(error.to_string()))
@@ -133,7 +140,7 @@ impl Mirror<'_> {
         let mut status = self.status().await?;
         if status.mark.is_some_and(|mark| mark.epoch < source.epoch) {
             // Records from the source's previous leader may still be on their way through Raft, and have to be checked too.
-            self.ask(MirrorRequest::StartAt(0)).await?;
+            self.confirm_leadership().await?;
             status = self.status().await?;
         }
         let epoch_end = match status.mark.filter(|_| status.end > 0) {
@@ -235,6 +242,12 @@ impl Mirror<'_> {
 
     async fn carry_out(&self, copied: Copied) -> Result<()> {
         if let Some(missed) = copied.missed {
+            if !planted(Plant::LinkTrustsDeposedLeader) {
+                self.confirm_leadership().await?;
+                if self.status().await?.end > missed.start {
+                    return Err(obstacle("an earlier write has arrived late"));
+                }
+            }
             self.link.step(LinkStep::Missed(self.assignment.group, missed.start, missed.end)).await?;
         }
         for request in copied.requests {

@@ -8,7 +8,7 @@ use base::{ClusterVersion, GroupId};
 use engine::Target;
 use futures::TryStreamExt;
 use metadata::tiers::{NewerObject, TierChange};
-use stream::tier::ObjectName;
+use stream::tier::{ObjectName, TierRequest};
 
 use super::Tiers;
 use super::store::{failure, unfit};
@@ -31,19 +31,32 @@ impl Tiers {
     }
 
     /// Fails if an object that was newer than an audit's status is newer than the present one too.
-    pub(super) async fn judge_newer(&self, group: GroupId, mut newer: Option<ObjectName>) -> Result<()> {
-        if newer.is_some() {
-            let status = self.status(Target::Here, group).await?;
-            newer.take_if(|object| !status.is_outrun_by(object, self.recovery(group)));
-        }
-        let newer = newer.map(|name| NewerObject { group, name });
-        self.led.lock().entry(group).or_default().newer_object = newer;
+    pub(super) async fn judge_newer(&self, group: GroupId, object: Option<ObjectName>) -> Result<()> {
+        let mut newer = self.compare_again(group, object).await?;
         let state = self.context.metadata();
-        let is_news = newer.is_some() && state.tiers.newer_object.is_none();
-        if is_news && state.cluster_version >= ClusterVersion::V6 && !planted(Plant::TierCopyForgottenWithTopic) {
+        let can_note = state.tiers.newer_object.is_none()
+            && state.cluster_version >= ClusterVersion::V6
+            && !planted(Plant::TierCopyForgottenWithTopic);
+        if can_note && newer.is_some() && !planted(Plant::TierTrustsDeposedLeader) {
+            // A leader that has not yet heard of its successor sees newer objects too.
+            self.ask(group, TierRequest::Confirm).await?;
+            newer = self.compare_again(group, object).await?;
+        }
+        if can_note && newer.is_some() {
             self.change(TierChange::NoteNewer(newer)).await?;
         }
         self.check_not_a_copy()
+    }
+
+    /// Returns the object if it is newer than the present status. This node then leaves the store alone while it leads.
+    async fn compare_again(&self, group: GroupId, mut object: Option<ObjectName>) -> Result<Option<NewerObject>> {
+        if object.is_some() {
+            let status = self.status(Target::Here, group).await?;
+            object.take_if(|it| !status.is_outrun_by(it, self.recovery(group)));
+        }
+        let newer = object.map(|name| NewerObject { group, name });
+        self.led.lock().entry(group).or_default().newer_object = newer;
+        Ok(newer)
     }
 
     /// The original's retention may delete the noted object. A later one of its partition then takes its place.

@@ -1,6 +1,7 @@
 //! After a recovery or a revival, a partition may lack records that groups have read. If new records took their offsets, those
 //! groups would pass over them in silence. So the leader first covers these offsets with empty batches, as compaction leaves them.
 
+use base::simulation::{Plant, planted};
 use base::{ErrorCode, GroupId, Now};
 use multiraft::Proposal;
 use stream::restored::without_gaps;
@@ -19,7 +20,7 @@ impl Replicas {
     pub fn skip_lost_offsets(&mut self, group: GroupId, now: Now) -> bool {
         let Some(to) = self.metadata.partitions.get(&group).and_then(|it| it.resumes_at) else { return false };
         let Some(partition) = self.partition(group).map(|it| &it.state) else { return false };
-        let from = partition.next_offset();
+        let from = if planted(Plant::LostOffsetsReused) { to } else { partition.next_offset() };
         // A link and a restore bring the offsets with their records.
         let assigns_offsets = !self.is_mirror(group) && !self.metadata.is_restoring(group);
         let Some(term) = partition.leading().filter(|_| assigns_offsets && from < to) else { return false };

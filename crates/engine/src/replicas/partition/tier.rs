@@ -86,12 +86,18 @@ impl Replicas {
                 return Err(error(ErrorCode::LeaderChanged, "the leader has changed during the upload"));
             }
             TierRequest::Add(piece) => TierCommand::Add(*piece),
+            // The command would raise `Tier::since`, and so undo the change that has turned tiering off.
+            TierRequest::Offload(_) if self.local_retention(group, now).is_none() => {
+                return Err(error(ErrorCode::Busy, "the topic is no longer tiered"));
+            }
             TierRequest::Offload(seen_below) => {
                 // The settings may have changed while the worker looked at the objects.
                 let expendable_below = status.local.map_or(0, |local| local.expendable_below);
                 TierCommand::Offload(seen_below.min(expendable_below), self.metadata.applied)
             }
             TierRequest::Rewind(rewind) => TierCommand::Rewind(*rewind),
+            // Every release can apply this command.
+            TierRequest::Confirm => TierCommand::Offload(0, 0),
         };
         let proposed = self.propose_command(group, &PartitionCommand::Tier(command), now);
         let index =

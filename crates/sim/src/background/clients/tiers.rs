@@ -7,7 +7,7 @@ use base::{ClusterId, ClusterVersion, ErrorCode, GroupId, Millis, Wall};
 use engine::{Acks, Produce, Reply, Request};
 use futures::future::join4;
 use metadata::tiers::{TierChange, TierStore};
-use metadata::{Command, CommandEnvelope, Metadata};
+use metadata::{Command, CommandEnvelope, Metadata, PartitionRecord};
 use ports::{Hosts, ProbeTierStore};
 use rpc::Clock;
 use stream::tier::{ObjectName, Piece, Tier, TierRequest};
@@ -99,6 +99,9 @@ async fn lose_the_id_file(client: &Client, group: GroupId) {
     let state = client.state();
     let is_kept = state.tiers.id_file.is_some() && !state.is_store_replaceable();
     let Some(store) = state.tiers.store.clone().filter(|_| is_kept) else { return };
+    // The tables keep the words with which an alert was raised, so that of an outage must be gone.
+    let outage = |state: &Metadata| state.alerts.keys().find(|key| key.kind == "tier_failing").cloned();
+    client.eventually(NAMED, |outside| outage(&outside.state).map(|key| format!("{key:?} outlasts its cause"))).await;
     client.lock().store.remove(ID_FILE);
     client.acted("id files of stores lost");
     let is_named =
@@ -276,12 +279,14 @@ async fn change_store(client: &Client) {
     client.acted("stores changed");
 }
 
-/// Each revision of the list has added at most one object.
+/// Each revision of the list has added at most one object. One from before a revival stays while its offsets are retained.
 fn surplus(outside: &Outside, group: GroupId, folder: &str) -> Option<String> {
     let log = outside.tiered.get(&group)?;
     let objects = Vec::from_iter(outside.store.names_in(folder).into_iter().filter_map(ObjectName::parse));
+    let revivals = u64::from(outside.state.partitions.get(&group).map_or(0, PartitionRecord::revivals));
     let mut revisions = BTreeSet::new();
-    if let Some(object) = objects.iter().find(|it| it.next <= log.start || !revisions.insert(it.revision)) {
+    let mut is_second = |it: &ObjectName| it.recovery == revivals && !revisions.insert(it.revision);
+    if let Some(object) = objects.iter().find(|it| it.next <= log.start || is_second(it)) {
         return Some(format!("{object} is left"));
     }
     let (last, _) = log.batches.range(log.start..).next_back()?;

@@ -28,11 +28,19 @@ impl Mirrors {
         self.copied.entry(group).or_default().extend(records.map(|(offset, _)| offset));
     }
 
-    pub fn committed(&mut self, command: Option<&Command>) {
-        if let Some(Command::ChangeLink { change: LinkChange::Step(_, LinkStep::Missed(group, from, to)), .. }) =
-            command
-        {
-            self.named.entry(*group).or_default().push(*from..*to);
+    /// # Errors
+    /// The command reports a record as missed that was copied.
+    pub fn committed(&mut self, command: Option<&Command>) -> Result<(), String> {
+        let Some(Command::ChangeLink { change: LinkChange::Step(_, LinkStep::Missed(group, from, to)), .. }) = command
+        else {
+            return Ok(());
+        };
+        self.named.entry(*group).or_default().push(*from..*to);
+        match self.copied.get(group).and_then(|copied| copied.range(from..to).next()) {
+            Some(offset) => {
+                Err(format!("offsets {from} to {to} of group {group} count as missed, but it has had {offset}"))
+            }
+            None => Ok(()),
         }
     }
 
