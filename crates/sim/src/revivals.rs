@@ -14,7 +14,7 @@ use crate::world::World;
 
 /// The chance per million that a second machine burns, where that is possible.
 const SECOND_BURNS: u64 = 600_000;
-/// A revival claims that a group has read so many records more than the survivor has.
+/// At a revival, the simulator pretends that a consumer group has read this many records beyond the end of the log.
 const READ_BEYOND: i64 = 5;
 
 impl World {
