@@ -47,13 +47,15 @@ struct Profile {
     test: bool,
 }
 
-/// Builds the test programs of `packages`, or of all crates, and the binary that tests of clusters start.
+/// Builds the test programs of `packages`, or of all crates, and the binary that tests of clusters start unless `MUSTER_BIN`
+/// names one.
 ///
 /// # Errors
 /// If the build fails. Cargo has printed why.
 pub fn build(root: &Path, packages: &[String]) -> anyhow::Result<Vec<Program>> {
     let is_python = |package: &String| pytest::SETS.iter().any(|set| set.name == package);
-    if packages.iter().any(|package| package == "testkit" || is_python(package)) {
+    let starts_clusters = packages.iter().any(|package| package == "testkit" || is_python(package));
+    if starts_clusters && std::env::var_os("MUSTER_BIN").is_none() {
         let built = cargo(root).args(["build", "--profile", "test", "--package", "muster"]).status()?;
         ensure!(built.success(), "muster does not build");
     }
