@@ -6,14 +6,16 @@ use std::process::Command;
 
 use anyhow::{Context, ensure};
 use serde_json::json;
-use testkit::{Cluster, Folder, Process, Shell, Signal, Start, wait_until};
+use testkit::{Cluster, Folder, Node, Process, Shell, Signal, Start, wait_until};
 
-use crate::support::{PATIENCE, produce_to_each, wait_tolerant, wait_voters};
+use crate::support::{PATIENCE, borrowed, numbered, produce_to_each, wait_tolerant, wait_voters};
 
 const TOPIC: &str = "shared";
 const PARTITIONS: usize = 6;
 /// Commits and looks at what is committed, see there.
 const COMMITTER: &str = include_str!("groups.py");
+/// Asks for its position only when it is told to, see there.
+const LATE_READER: &str = include_str!("late_reader.py");
 /// How often the coordinator is killed.
 const KILLS: usize = 20;
 
@@ -74,6 +76,43 @@ fn members_come_and_go() {
             ensure_shared(&cluster, &mut [&mut third, &mut fourth], "again")?;
         }
         Ok(())
+    });
+}
+
+#[test]
+fn librdkafka_starts_to_read_although_the_coordinator_has_moved() {
+    Folder::scenario("late-reader", |folder| {
+        let mut cluster = Cluster::start(folder, 3)?;
+        wait_tolerant(&cluster.nodes[0])?;
+        cluster.nodes[0].cli_json(&["topic", "create", TOPIC])?;
+        cluster.kcat().with_limit(PATIENCE).produce(TOPIC, borrowed(&numbered("record", 0..2)), &[], &[])?;
+        let mut command = Command::new("/usr/bin/python3");
+        command.args(["-c", LATE_READER, &cluster.nodes[0].kafka.to_string(), "late", TOPIC]);
+        let mut reader = Process::start(&mut command, "reader", folder.path())?;
+        let wait_line = |reader: &mut Process, line: &str| {
+            wait_until(PATIENCE, line, || {
+                reader.ensure_running()?;
+                ensure!(reader.output().lines().any(|it| it == line), "{}", reader.output());
+                Ok(())
+            })
+        };
+        wait_line(&mut reader, "committed")?;
+        wait_tolerant(&cluster.nodes[0])?;
+
+        // The frozen node loses the group, and keeps its connection to the reader.
+        let coordinator =
+            |node: &Node| anyhow::Ok(node.cli_json(&["group", "describe", "late"])?["coordinator"].clone());
+        let first = coordinator(&cluster.nodes[0])?;
+        let frozen = cluster.nodes.iter().position(|node| first == node.name).with_context(|| format!("{first}?"))?;
+        cluster.nodes[frozen].signal(Signal::Stop)?;
+        wait_until(PATIENCE, "another node coordinates the group", || {
+            let now = coordinator(&cluster.nodes[(frozen + 1) % 3])?;
+            ensure!(now.is_string() && now != first, "{now} does");
+            Ok(())
+        })?;
+        cluster.nodes[frozen].signal(Signal::Continue)?;
+        reader.signal(Signal::Interrupt)?;
+        wait_line(&mut reader, "read offset 1")
     });
 }
 

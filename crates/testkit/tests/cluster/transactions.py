@@ -4,6 +4,7 @@ Now and then it aborts a transaction on purpose, and begins anew as another inst
 """
 
 import sys
+import time
 
 from confluent_kafka import Consumer, KafkaException, Producer
 
@@ -30,8 +31,20 @@ def start():
 
 producer, consumer = start()
 round = 0
+last_assigned = time.monotonic()
 while True:
-    records = [record for record in consumer.consume(20, 0.5) if not record.error()]
+    received = consumer.consume(20, 0.5)
+    for error in filter(None, (record.error() for record in received)):
+        print("consumer:", error, flush=True)
+    records = [record for record in received if not record.error()]
+    if consumer.assignment():
+        last_assigned = time.monotonic()
+    elif time.monotonic() - last_assigned > 20:
+        # A consumer of librdkafka 2.0 goes on asking a broker that has died for its topic, and does not join meanwhile.
+        print("again: no partitions", flush=True)
+        consumer.close()
+        producer, consumer = start()
+        last_assigned = time.monotonic()
     if not records:
         continue
     round += 1
@@ -40,6 +53,8 @@ while True:
         for record in records:
             producer.produce(target, record.value(), partition=record.partition())
         if round % 5 == 0:
+            # Records that were never sent would leave nothing to abort.
+            producer.flush(60)
             raise RuntimeError("aborted on purpose")
         producer.send_offsets_to_transaction(
             consumer.position(consumer.assignment()), consumer.consumer_group_metadata(), 60

@@ -45,7 +45,7 @@ fn records_are_copied_exactly_once_while_nodes_die() {
             wait_until(PATIENCE, "copying goes on without a node", || {
                 copier.ensure_running()?;
                 let now = committed(&cluster, "target")?.len();
-                ensure!(now > before || now == RECORDS, "{now} of {RECORDS} are there");
+                ensure!(now > before || now == RECORDS, "{now} of {RECORDS} are there\n{}", copier.output());
                 Ok(())
             })?;
             cluster.nodes[victim].start(&Start::Up)?;

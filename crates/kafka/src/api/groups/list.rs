@@ -6,6 +6,7 @@ use auth::acl::{AclOperation, ResourceType};
 use base::ErrorCode;
 use base::limits::REQUEST_DEADLINE_DEFAULT;
 use coordinator::{GroupsReply, GroupsRequest, Listed};
+use engine::Target;
 use futures::future::join_all;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::{GroupId, ListGroupsRequest, ListGroupsResponse};
@@ -18,7 +19,8 @@ use crate::call::Call;
 pub(crate) async fn answer(call: Arc<Call>, request: ListGroupsRequest) -> ListGroupsResponse {
     let metadata = call.broker.metadata();
     let coordinators = metadata.coordinators.get(&CoordinatorKind::ConsumerGroups).into_iter().flatten();
-    let ask = |coordinator: &_| ask_at(&call, *coordinator, REQUEST_DEADLINE_DEFAULT, GroupsRequest::List);
+    let ask =
+        |coordinator: &_| ask_at(&call, *coordinator, Target::Here, REQUEST_DEADLINE_DEFAULT, GroupsRequest::List);
     let answers = join_all(coordinators.map(ask).collect::<Vec<_>>());
     // Do not keep this version of the metadata alive while waiting for the coordinator.
     drop(metadata);

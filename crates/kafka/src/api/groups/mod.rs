@@ -1,5 +1,5 @@
 //! Consumer groups. Each is coordinated by one node, which clients find by FindCoordinator; the others answer "not
-//! coordinator", and clients look again.
+//! coordinator", and clients look again. Only OffsetFetch is forwarded.
 //!
 //! Handlers that change a group hand their request to the coordinator before they first wait, which [`crate::order`] relies on.
 
@@ -17,7 +17,7 @@ pub(crate) mod offset_fetch;
 pub(crate) mod sync;
 
 use auth::acl::ResourceType;
-use base::{ErrorCode, Millis};
+use base::{ErrorCode, GroupId, Millis};
 use coordinator::{GroupError, GroupsReply, GroupsRequest, Member};
 use engine::{Reply, Request, Target};
 use futures::FutureExt;
@@ -68,6 +68,17 @@ pub(crate) fn unexpected(_: GroupsReply) -> Failure {
 
 /// Asks this node as the coordinator of a group.
 pub(crate) fn ask(call: &Call, group: &str, deadline: Millis, request: GroupsRequest) -> BoxFuture<'static, Answer> {
+    ask_by(call, group, |_| Target::Here, deadline, request)
+}
+
+/// Asks the node that `target` chooses for the coordinator's Raft group.
+fn ask_by(
+    call: &Call,
+    group: &str,
+    target: fn(GroupId) -> Target,
+    deadline: Millis,
+    request: GroupsRequest,
+) -> BoxFuture<'static, Answer> {
     if let Err(denied) = call.caller.authorize(ResourceType::Group, group) {
         return std::future::ready(Err(Failure::Denied(denied))).boxed();
     }
@@ -75,7 +86,7 @@ pub(crate) fn ask(call: &Call, group: &str, deadline: Millis, request: GroupsReq
         return std::future::ready(Err(Failure::Failed(ErrorCode::NotLeader))).boxed();
     };
     let change = changes::administers_group(&request).then(|| call.caller.audit(vec![group.to_owned()]));
-    let answer = ask_at(call, coordinator, deadline, request);
+    let answer = ask_at(call, coordinator, target(coordinator), deadline, request);
     match change {
         Some(change) => answer.inspect(|answer| change.end(answer.as_ref().err().map(Failure::error))).boxed(),
         None => answer,
@@ -84,11 +95,12 @@ pub(crate) fn ask(call: &Call, group: &str, deadline: Millis, request: GroupsReq
 
 fn ask_at(
     call: &Call,
-    coordinator: base::GroupId,
+    coordinator: GroupId,
+    target: Target,
     deadline: Millis,
     request: GroupsRequest,
 ) -> BoxFuture<'static, Answer> {
-    let reply = call.request(Target::Here, deadline, Request::Groups { group: coordinator, request });
+    let reply = call.request(target, deadline, Request::Groups { group: coordinator, request });
     async move {
         match reply.await {
             Ok(Reply::Groups(GroupsReply::Refused(refusal))) => Err(Failure::Refused(refusal)),

@@ -1,12 +1,14 @@
 //! OffsetFetch (key 9): how far groups have read. Partitions without a committed offset have -1, which is no error.
+//!
+//! Any node answers, by asking the coordinator. After `NOT_COORDINATOR`, librdkafka never asks again, and its consumer keeps its
+//! partitions without reading them (librdkafka#5586).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use auth::acl::ResourceType;
-use base::limits::REQUEST_DEADLINE_DEFAULT;
 use base::{ErrorCode, Millis};
-use coordinator::{CommittedOffset, GroupsReply, GroupsRequest, TopicOffsets};
+use coordinator::{CommittedOffset, GroupError, GroupsReply, GroupsRequest, TopicOffsets};
 use engine::{Request, Target};
 use futures::future::join_all;
 use itertools::Itertools;
@@ -18,7 +20,7 @@ use kafka_protocol::messages::offset_fetch_response::{
 };
 use kafka_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse, TopicName};
 
-use super::{Failure, ask, member, text, unexpected};
+use super::{Failure, ask_by, member, text, unexpected};
 use crate::api::distinct;
 use crate::call::Call;
 use crate::topics::View;
@@ -29,6 +31,8 @@ const OWN_ERROR_SINCE: i16 = 2;
 const SEVERAL_SINCE: i16 = 8;
 /// While `__meta` has no majority, each answer is late by this time.
 const CATCH_UP_WITHIN: Millis = Millis(500);
+/// An election takes less time. A node that is cut off holds up the client's heartbeats for this long.
+const REACH_COORDINATOR_WITHIN: Millis = Millis(10_000);
 
 pub(crate) async fn answer(call: Arc<Call>, request: OffsetFetchRequest) -> OffsetFetchResponse {
     let stable = request.require_stable;
@@ -65,7 +69,7 @@ async fn look_up(
         true => GroupsRequest::StableOffsets { group, topics },
         false => GroupsRequest::Offsets { group, topics },
     };
-    let answer = ask(call, &group_id, REQUEST_DEADLINE_DEFAULT, request);
+    let answer = ask_by(call, &group_id, Target::Leader, REACH_COORDINATOR_WITHIN, request);
     let response = OffsetFetchResponseGroup::default().with_group_id(group_id);
     let mut answer = answer.await;
     let view = call.view(false);
@@ -75,7 +79,7 @@ async fn look_up(
         && found.iter().any(|(name, offsets)| !view.metadata.has_topic(name, offsets.topic_id))
     {
         // These offsets would be left out, and their consumer would skip to the end.
-        answer = Err(Failure::Failed(ErrorCode::NotLeader));
+        answer = Err(Failure::Refused(GroupError::Busy));
     }
     let error = match answer {
         Ok(GroupsReply::Offsets(found)) => return response.with_topics(describe(&view, wanted, found)),
@@ -93,10 +97,14 @@ async fn look_up(
             return response.with_topics(topics);
         }
         Ok(other) => unexpected(other).error(),
+        // All clients ask the same node again after this error.
+        Err(Failure::Refused(GroupError::Busy) | Failure::Failed(ErrorCode::Busy)) => {
+            ResponseError::CoordinatorLoadInProgress
+        }
         Err(failure) => failure.error(),
     };
     let error = match error {
-        // Of temporary errors, consumers before 3.9 know only this one here.
+        // Java's consumers before 3.9 do not know the first error here.
         ResponseError::CoordinatorNotAvailable => ResponseError::NotCoordinator,
         error => error,
     };
