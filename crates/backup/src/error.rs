@@ -32,6 +32,8 @@ pub enum Error {
     Damaged { file: String, problem: &'static str },
     #[error("another cluster or node is {0} in this store; try again later")]
     Locked(&'static str),
+    #[error("the lock in the store was not renewed in time, because the node or the store stood still; try again")]
+    LockLapsed,
     #[error("{0} is full; free some space there, or keep fewer backups")]
     Full(String),
     #[error("cannot {action} {store}: {reason}")]
@@ -52,6 +54,7 @@ impl Error {
             | Error::PassphraseWrong
             | Error::NotEncrypted
             | Error::Locked(_)
+            | Error::LockLapsed
             | Error::Failed { .. } => ErrorCode::FailedPrecondition,
         }
     }

@@ -19,9 +19,11 @@ impl Summary {
         Summary { number, rank_ms, ..self }
     }
 
-    /// Whether `other` is another backup of the same cluster and kind.
+    /// Whether `other` is an earlier backup of the same cluster and kind. A node that is cut off can finish a backup after the
+    /// next one, which then has no lower number, whatever the clocks say.
     pub(crate) fn succeeds(&self, other: &Summary) -> bool {
-        other.cluster == self.cluster && other.scheduled == self.scheduled && other.name != self.name
+        let is_earlier = other.rank() < self.rank() && (other.number < self.number || other.number == 0);
+        other.cluster == self.cluster && other.scheduled == self.scheduled && is_earlier
     }
 }
 

@@ -31,26 +31,37 @@ impl Store {
     ) -> std::result::Result<T, E> {
         let path = format!("{LOCKS}/{owner}.{}", lock.as_str());
         self.put(&path, Vec::new()).await?;
-        let renew = async {
-            loop {
-                self.sleep(STORE_LOCK_LIFETIME / 10).await;
-                if let Err(error) = self.put(&path, Vec::new()).await {
-                    return error;
-                }
-            }
-        };
         let work = async {
             self.check_others(owner, &path, lock).await?;
             work.await
         };
+        // A process that was frozen must notice that before it goes on with its work.
         let outcome = tokio::select! {
             biased;
+            error = self.keep_lock(&path) => Err(error.into()),
             outcome = work => outcome,
-            error = renew => Err(error.into()),
         };
         // If it stays, it expires.
         let _ = self.delete(&path).await;
         outcome
+    }
+
+    /// Renews a lock until that fails, or is so late that others may take the lock for expired.
+    async fn keep_lock(&self, path: &str) -> Error {
+        loop {
+            let renew = async {
+                self.sleep(STORE_LOCK_LIFETIME / 10).await;
+                self.put(path, Vec::new()).await
+            };
+            let renewed = tokio::select! {
+                biased;
+                () = self.sleep(STORE_LOCK_LIFETIME / 2) => Err(Error::LockLapsed),
+                renewed = renew => renewed,
+            };
+            if let Err(error) = renewed {
+                return error;
+            }
+        }
     }
 
     async fn check_others(&self, owner: &str, own: &str, lock: Lock) -> Result<()> {

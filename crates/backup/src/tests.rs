@@ -169,6 +169,19 @@ fn a_backup_that_is_dated_too_early_takes_no_others_with_it() {
 }
 
 #[test]
+fn a_backup_that_ends_late_does_not_expire_the_next_one() {
+    // The clock of the node that makes the next one may be behind.
+    for next in [30, 15] {
+        let late = made(&[("a", 10), ("a", 20)]).pop().unwrap();
+        let mut listed = made(&[("a", 10), ("a", next)]);
+        let newest = late.summary.clone().unwrap();
+        listed.push(late);
+        let retention = Retention { count: 1, age_ms: 0, step_ms_max: None };
+        assert_eq!(retention.expired(&latest::sort(listed), &newest), ["10"]);
+    }
+}
+
+#[test]
 fn retention_keeps_by_count_or_age_within_a_cluster_and_kind() {
     let mut all: Vec<_> = (1..=6).map(summary).collect();
     (all[0].cluster, all[1].scheduled) = ("b".into(), true);

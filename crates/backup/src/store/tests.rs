@@ -1,9 +1,11 @@
 use std::time::{Duration, Instant, SystemTime};
 
+use futures::FutureExt;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
 use super::*;
+use crate::limits::STORE_LOCK_LIFETIME;
 use crate::lock::Lock;
 
 const STORED: &str = "200 OK\r\netag: \"1\"\r\n\r\n";
@@ -74,6 +76,16 @@ async fn an_outage_is_waited_for_as_long_as_stated() {
 fn a_virtual_host_begins_with_the_bucket() {
     assert_eq!(s3::endpoint("https://s3.example:9000", Some("b")).unwrap().as_str(), "https://b.s3.example:9000/");
     assert!(s3::endpoint("http://127.0.0.1:9000", Some("b")).is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn work_does_not_go_on_after_a_freeze_that_outlasted_its_lock() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::at(folder.path().to_str().unwrap(), &S3Options::default(), true).await.unwrap();
+    let long = tokio::time::sleep(STORE_LOCK_LIFETIME * 3).map(Ok::<_, Error>);
+    assert_eq!(store.locked("me", Lock::Deleting, long).await, Ok(()));
+    let frozen = tokio::time::advance(STORE_LOCK_LIFETIME).map(Ok);
+    assert_eq!(store.locked("me", Lock::Deleting, frozen).await, Err(Error::LockLapsed));
 }
 
 #[tokio::test]

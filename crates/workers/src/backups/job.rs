@@ -31,7 +31,11 @@ impl Backups {
             progress.cancel.cancel();
             pending().await
         };
-        let result = race(work(id), cancel_when_given_up).await;
+        let work_in_turn = async {
+            let _turn = progress.unless_cancelled(async { Ok(self.turn.lock().await) }).await?;
+            work(id).await
+        };
+        let result = race(work_in_turn, cancel_when_given_up).await;
         let outcome = match &result {
             Ok(done) => self.outcome_of_success(done, progress),
             Err(_) if progress.cancel.is_cancelled() => BackupOutcome::Cancelled,

@@ -45,6 +45,9 @@ pub(crate) struct Backups {
     /// This process's jobs hold it for reading from before they begin until they have ended. If the cluster knows a job of
     /// this node while nothing holds the lock, that job is dead.
     working: tokio::sync::RwLock<()>,
+    /// A job holds it for its work. One that the cluster has given up may still delete chunks, and the store's locks only
+    /// keep different nodes apart.
+    turn: tokio::sync::Mutex<()>,
 }
 
 impl Backups {
@@ -56,6 +59,7 @@ impl Backups {
             images: images.clone(),
             tiers: tiers.clone(),
             working: tokio::sync::RwLock::default(),
+            turn: tokio::sync::Mutex::default(),
         });
         services.serve_with(&backups, RunBackup::SERVICE, |backups, _, stream| backups.answer(stream));
         backups

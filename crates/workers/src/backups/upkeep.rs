@@ -66,16 +66,16 @@ impl Backups {
     }
 
     async fn clean_up(&self) {
-        let mut job_node_seen = self.context.now().mono;
+        // Only time in which this node looks counts. A leader that was frozen knows nothing of the others, nor of its successor.
+        let mut node_silent_for = Millis(0);
         loop {
             self.context.sleep(LOOK_EVERY).await;
             let metadata = self.context.metadata();
             let job = metadata.backups.job.as_ref();
-            if job.is_none_or(|job| self.context.is_up(job.node) && metadata.nodes.contains_key(&job.node)) {
-                job_node_seen = self.context.now().mono;
-            }
+            let is_heard = job.is_none_or(|job| self.context.is_up(job.node) && metadata.nodes.contains_key(&job.node));
+            node_silent_for = Millis(if is_heard { 0 } else { node_silent_for.0 + LOOK_EVERY.0 });
             let outcome = match job {
-                Some(job) => self.end_if_dead(job, self.context.elapsed(job_node_seen)).await,
+                Some(job) => self.end_if_dead(job, node_silent_for).await,
                 None => self.delete_leftover_snapshot(&metadata).await,
             };
             if let Err(error) = outcome {
