@@ -27,7 +27,9 @@ pub fn fetch_kernel() {
     }
     Folder::scenario("kernel", |folder| {
         let cluster = Cluster::start(folder, 1)?;
-        cluster.nodes[0].cli_json(&["vm", "create", "first", "--egress", "none", "--wait"]).map(drop)
+        let created = cluster.nodes[0].cli(&["vm", "create", "first", "--egress", "none", "--wait"])?;
+        ensure!(created.status.success(), "{}", created.text());
+        Ok(())
     });
 }
 
