@@ -218,8 +218,9 @@ impl World {
         }
         let is_of_lost_file = self.nodes[node].lost_file.as_ref().is_some_and(|lost| what.contains(&lost.file.name()));
         let is_of_lost_index = self.nodes[node].lost_indexes.iter().any(|file| what.contains(&file.name()));
-        if is_of_lost_index && !self.nodes[node].disk.has_rotted && (what.contains("are lost") || what.contains("anew"))
-        {
+        // A disk that takes no writes cannot store the new index. The node says so, and tries again later.
+        let gives_up = (what.contains("are lost") || what.contains("anew")) && !what.ends_with(BROKEN);
+        if is_of_lost_index && !self.nodes[node].disk.has_rotted && gives_up {
             self.fail(crate::rot::REPAIRED, format!("n{node}: {what}"));
         }
         if damage && !is_of_lost_file && !is_of_lost_index && !self.nodes[node].disk.has_rotted {
