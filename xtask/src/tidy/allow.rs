@@ -47,6 +47,12 @@ pub const EXCEPTIONS: &[Exception] = &[
     },
     Exception {
         rule: "sleep-in-test",
+        path: "crates/backup/src/store/tests.rs",
+        item: "sleep(STORE_LOCK_LIFETIME",
+        reason: "the test's clock is paused, so no real time passes",
+    },
+    Exception {
+        rule: "sleep-in-test",
         path: "crates/testkit/src/wait.rs",
         item: "sleep(",
         reason: "this is the one place that polls, so that no test has to",
