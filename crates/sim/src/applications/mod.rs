@@ -158,6 +158,7 @@ impl World {
         let mut world = shared.borrow_mut();
         (world.now, world.wall) = (self.queue.now, self.nodes[0].now(self.queue.now).wall.0);
         world.calm = self.finale.began.is_some();
+        world.had_setback = self.checks.commands.last().is_some_and(|state| state.setbacks > 0);
         world.closing = self.finale.quiet && world.stalled.is_empty();
         world.closed = world.closing && clients.len() == 1 && waiting.is_empty() && *late == 0;
         drop(world);

@@ -40,6 +40,8 @@ pub struct Shared {
     pub calm: bool,
     /// Who has got nothing done since.
     pub stalled: BTreeSet<String>,
+    /// A group was revived, which retires the ids of transactional producers.
+    pub had_setback: bool,
     /// The clients are to finish.
     pub closing: bool,
     /// All but the auditor have, and no request of theirs is under way.
@@ -99,6 +101,7 @@ impl Shared {
             groups: BTreeMap::new(),
             calm: false,
             stalled: BTreeSet::new(),
+            had_setback: false,
             closing: false,
             closed: false,
             unsettled: None,

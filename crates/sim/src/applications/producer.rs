@@ -201,13 +201,18 @@ impl Producer {
         if self.in_doubt.get() { self.init(Some(me)).await } else { Ok(()) }
     }
 
-    /// Asks its coordinator. A producer that keeps the rules can be fenced, for good, and is never refused otherwise.
+    /// Asks its coordinator. A producer that keeps the rules can be fenced or retired, for good, and is never refused otherwise.
     async fn ask(&self, request: TransactionsRequest) -> TransactionsReply {
         let reply = self.ask_until_answered(&request).await;
+        let is_retired = |reply: &TransactionsReply| {
+            *reply == TransactionsReply::Refused(TransactionError::InvalidProducerIdMapping)
+                && self.port.world().had_setback
+        };
         match reply {
+            _ if is_retired(&reply) => self.port.count("producers retired"),
             TransactionsReply::Refused(TransactionError::ProducerFenced) => {
                 let again = self.ask_until_answered(&request).await;
-                if again != reply {
+                if again != reply && !is_retired(&again) {
                     self.port.fail(REFUSED, &format!("{request:?} was fenced, and then got {again:?}"));
                 }
             }
