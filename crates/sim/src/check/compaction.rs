@@ -32,6 +32,8 @@ pub struct Scan {
     pub keys: BTreeSet<Vec<u8>>,
     /// It got a record that compaction is still to remove.
     pub met_outdated: bool,
+    /// How many records it got.
+    pub records: usize,
 }
 
 impl History {
@@ -130,6 +132,7 @@ impl History {
         }
         self.passes(scan, offset)?;
         scan.position = offset + 1;
+        scan.records += 1;
         scan.met_outdated |= self.latest[&record.key] > offset;
         scan.keys.insert(record.key.clone());
         Ok(())

@@ -42,6 +42,8 @@ pub struct KeyedClients {
     /// Writers that have not stopped.
     writing: usize,
     finish_by: Option<Nanos>,
+    /// How many records the replicas that were behind had at the last look.
+    records_left: usize,
     random: SplitMix64,
 }
 
@@ -49,7 +51,14 @@ impl KeyedClients {
     #[must_use]
     pub fn new(seed: u64) -> Self {
         let random = SplitMix64::new(hash64(&[seed, 110]));
-        KeyedClients { writers: Vec::new(), replicas: BTreeMap::new(), writing: 0, finish_by: None, random }
+        KeyedClients {
+            writers: Vec::new(),
+            replicas: BTreeMap::new(),
+            writing: 0,
+            finish_by: None,
+            records_left: 0,
+            random,
+        }
     }
 }
 
@@ -135,12 +144,18 @@ impl World {
             return true;
         }
         let limit = FINISH + FINISH_PER_RECORD * end.unsigned_abs();
-        if self.queue.now > *self.keyed.finish_by.get_or_insert(self.queue.now + limit) {
+        let finish_by = self.keyed.finish_by.get_or_insert(self.queue.now + limit);
+        let left: usize = behind.iter().map(|node| self.keyed.replicas[node].records).sum();
+        if left < std::mem::replace(&mut self.keyed.records_left, left) {
+            // Each round rewrites the whole log, so a long one can take longer than the limit while it shrinks.
+            *finish_by = (self.queue.now + FINISH).max(*finish_by);
+        }
+        if self.queue.now > *finish_by {
             if self.keyed.writing == 0 && self.set_disputed_clocks(&behind) {
                 self.keyed.finish_by = None;
                 return false;
             }
-            let what = format!("group {group} ends at {end}, and is not compacted on {behind:?}");
+            let what = format!("group {group} ends at {end}, and {left} records are left on {behind:?}");
             self.fail("every replica is compacted in the end", what);
         }
         false

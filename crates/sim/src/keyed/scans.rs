@@ -23,6 +23,8 @@ pub(super) struct Replica {
     asked: Option<bool>,
     /// Where the last scan ended that met nothing to be removed.
     pub compacted_to: i64,
+    /// How many records the last scan got.
+    pub records: usize,
 }
 
 impl World {
@@ -48,7 +50,9 @@ impl World {
         }
         if update.reset.is_some() {
             let reader = Reader::with_tail(self.keyed.random.below(4_000) as usize);
-            self.keyed.replicas.insert(node, Replica { reader, scan: Scan::default(), asked: None, compacted_to: 0 });
+            self.keyed
+                .replicas
+                .insert(node, Replica { reader, scan: Scan::default(), asked: None, compacted_to: 0, records: 0 });
         }
         let Some(it) = self.keyed.replicas.get_mut(&node) else { return };
         if update.archived.is_some() {
@@ -80,6 +84,7 @@ impl World {
             _ => {
                 let scan = std::mem::take(&mut it.scan);
                 it.compacted_to = if scan.met_outdated { 0 } else { scan.position };
+                it.records = scan.records;
                 self.queue.after(ms(100), Ev::Keyed(client));
             }
         }
