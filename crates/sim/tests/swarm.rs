@@ -10,7 +10,7 @@ const RUNS_MAX: usize = 100;
 /// Each search begins at a seed that has shown the mistake before.
 const FAULTS_OF_0_4: [(Plant, u64); 31] = [
     (Plant::AilingReplicaKept, 7),
-    (Plant::BackupEndsAtLostObject, 83),
+    (Plant::BackupEndsAtLostObject, 159),
     (Plant::ClustersShareProducerIds, 2),
     (Plant::CopyIgnoresRoom, 7),
     (Plant::DrainTakesSilenceAsFinal, 9413),
