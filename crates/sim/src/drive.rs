@@ -219,8 +219,9 @@ impl World {
         let is_of_lost_file = self.nodes[node].lost_file.as_ref().is_some_and(|lost| what.contains(&lost.file.name()));
         let is_of_lost_index = self.nodes[node].lost_indexes.iter().any(|file| what.contains(&file.name()));
         // A disk that takes no writes cannot store the new index. The node says so, and tries again later.
-        let gives_up = (what.contains("are lost") || what.contains("anew")) && !what.ends_with(BROKEN);
-        if is_of_lost_index && !self.nodes[node].disk.has_rotted && gives_up {
+        let is_disk_broken = what.ends_with(BROKEN);
+        let gives_up_records = what.contains("are lost") || what.contains("anew");
+        if is_of_lost_index && gives_up_records && !is_disk_broken && !self.nodes[node].disk.has_rotted {
             self.fail(crate::rot::REPAIRED, format!("n{node}: {what}"));
         }
         if damage && !is_of_lost_file && !is_of_lost_index && !self.nodes[node].disk.has_rotted {
