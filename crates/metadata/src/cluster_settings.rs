@@ -8,7 +8,7 @@ mod table;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use base::GroupId;
+use base::{GroupId, Millis};
 use serde_json::json;
 use stream::topic::{self, Setting};
 
@@ -37,6 +37,12 @@ impl Metadata {
     #[must_use]
     pub fn cluster_number(&self, setting: &NumberSetting) -> u64 {
         self.cluster_setting(setting.key).unwrap_or(setting.default)
+    }
+
+    /// How long the offsets of a group without members are kept.
+    #[must_use]
+    pub fn offsets_retention(&self) -> Millis {
+        Millis(self.cluster_number(&OFFSETS_RETENTION_MINUTES).saturating_mul(60_000))
     }
 
     /// The value of a setting, if an operator has set one.

@@ -37,6 +37,7 @@ mod kafka_access;
 mod kv;
 pub mod limits;
 pub mod links;
+mod lost_positions;
 mod migrations;
 pub mod moves;
 mod nodes;
@@ -92,6 +93,7 @@ pub use images::{
 pub use jobs::{Admission, JobChange, Prerequisite, RunRequest, RunSelection};
 pub use kafka_access::KafkaRights;
 pub use kv::{KeyChange, KeyChanged, KeyError, KeyRecord, KvStore, LeaseRecord, no_lease, valid_key};
+pub use lost_positions::LostPositions;
 pub use migrations::{DrainFate, MoveChange, MoveObstacle};
 pub use offsets_topic::OFFSETS_TOPIC;
 pub use once::{OnceKey, OnceRecord, OnceTable};

@@ -267,6 +267,9 @@ pub struct PartitionRecord {
     /// New records get no lower offset, because a group had read this far when records were lost. Since cluster version 6.
     #[n(9)]
     pub resumes_at: Option<i64>,
+    /// Only a coordinator of consumer groups can have it. Since cluster version 6.
+    #[n(10)]
+    pub lost_positions: Option<crate::LostPositions>,
 }
 
 /// One replica of a partition.

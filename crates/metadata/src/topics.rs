@@ -384,6 +384,7 @@ impl Metadata {
             epoch_base: 0,
             revival: None,
             resumes_at: None,
+            lost_positions: None,
             coordinates,
             assignment: None,
         };

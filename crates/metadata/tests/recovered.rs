@@ -127,3 +127,39 @@ fn the_furthest_position_counts_unless_nobody_can_have_read_so_far() {
     let of_a_namesake = ("a", TopicId([99; 16]), 0, 900);
     assert_eq!(state.furthest(positions.into_iter().chain([of_a_namesake])), [(topic.partitions[0], 500)].into());
 }
+
+#[test]
+fn groups_of_a_lost_coordinator_may_have_had_positions_until_those_would_have_expired() {
+    let (mut state, kind) = (survivor(), metadata::CoordinatorKind::ConsumerGroups);
+    state.cluster_version = base::ClusterVersion::V6;
+    state.apply(5, &CommandEnvelope::new(None, Wall(7), Command::CreateCoordinators { kind, partitions: 3 }));
+    // These names have three different coordinators.
+    let [lost, learner, whole] = ["a", "b", "c"].map(|name| state.coordinator(kind, name).expect("they exist"));
+    assert_eq!(BTreeSet::from([lost, learner, whole]).len(), 3);
+    state.partitions[&learner].replicas[0].voter = false;
+    let gone = [lost, state.topics["b"].partitions[0]];
+    let kept: BTreeSet<_> = state.partitions.keys().copied().filter(|group| !gone.contains(group)).collect();
+    let survival = Survival {
+        node: NodeId(1),
+        store: 5,
+        recovery: RECOVERY,
+        kept: &kept,
+        published: 0,
+        read_beyond: &[].into(),
+        now: Wall(9),
+    };
+    let mut after = state.recovered(survival).0;
+    let (name, topic_id) = ("later".into(), TopicId([77; 16]));
+    let create = Command::CreateTopic { name, topic_id, partitions: 1, replication_factor: None, config: Vec::new() };
+    after.apply(after.applied + 1, &CommandEnvelope::new(None, Wall(10), create));
+
+    // A second recovery, which loses nothing, does not end it.
+    for state in [&after, &recovered(&after, 0)] {
+        let may = |group, topic: &str, now| state.may_have_lost_position(group, state.topics[topic].partitions[0], now);
+        assert_eq!(["a", "b", "c"].map(|group| may(group, "a", Wall(10))), [true, true, false]);
+        assert_eq!(["b", "later"].map(|topic| may("a", topic, Wall(10))), [true, false]);
+        assert!(!may("a", "a", Wall(9).plus(state.offsets_retention())));
+    }
+    state.cluster_version = base::ClusterVersion::V5;
+    assert!(state.recovered(survival).0.partitions.values().all(|it| it.lost_positions.is_none()));
+}

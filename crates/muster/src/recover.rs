@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
+use base::ClusterVersion;
 use clap::ArgMatches;
 use frontends::render::Format;
 use itertools::Itertools;
@@ -189,10 +190,14 @@ fn here(report: &Report) -> String {
 fn lost_positions(report: &Report) -> Option<String> {
     let lost = Some(report.group_coordinators_elsewhere.len()).filter(|lost| *lost > 0)?;
     let all = lost + report.group_coordinators_here.len();
+    let fate = if report.cluster_version >= ClusterVersion::V6.0 {
+        "begins again at the oldest record"
+    } else {
+        "may begin at the end, and skip its backlog (a queue needs share.auto.offset.reset=earliest)"
+    };
     Some(format!(
-        "  the positions of the groups, queues and jobs of {lost} of {all} coordinators: each that `muster group list` lacks may begin \
-         at the end, and skip its backlog\n  Before consumers start, set such a group or job with `muster group reset`, and a queue with \
-         `muster group configure NAME --config share.auto.offset.reset=earliest`\n"
+        "  the positions of the groups, queues and jobs of {lost} of {all} coordinators: each that `muster group list` lacks {fate}\n  \
+         To choose where a group or a job goes on, use `muster group reset` before its consumers start\n"
     ))
 }
 

@@ -311,10 +311,23 @@ fn check_state(found: &Survivor, state: &Metadata, before: &Checks, applied: u64
     if let Some(vm) = back {
         return Err(format!("VM {} has epoch {}, which was given out before", vm.name, vm.epoch));
     }
+    check_positions(found, state)?;
     if state.cluster_incarnation != Incarnation(found.metadata.cluster_incarnation.0 + 1) || state.nodes.len() != 1 {
         return Err(format!("incarnation {}, {} nodes", state.cluster_incarnation, state.nodes.len()));
     }
     Ok(())
+}
+
+/// A coordinator that begins empty must keep its groups from beginning at the end of any partition.
+fn check_positions(found: &Survivor, state: &Metadata) -> Result<(), String> {
+    let coordinators = state.coordinators.get(&metadata::CoordinatorKind::ConsumerGroups).into_iter().flatten();
+    let mut empty = coordinators.filter(|group| !found.partitions.contains_key(group));
+    let last = state.topics.values().flat_map(|topic| &topic.partitions).max().copied();
+    let is_unmarked = |group: &&GroupId| state.partitions[*group].lost_positions.map(|it| it.last_partition) < last;
+    match empty.find(is_unmarked).filter(|_| state.cluster_version >= base::ClusterVersion::V6) {
+        Some(group) => Err(format!("coordinator {group} has lost its positions, and its groups would skip records")),
+        None => Ok(()),
+    }
 }
 
 /// The new journal holds what it should.

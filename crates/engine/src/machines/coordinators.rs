@@ -368,7 +368,7 @@ impl CoordinatorView<'_> {
             initial_delay: Millis(number(&cluster_settings::INITIAL_REBALANCE_DELAY)),
             consumer_session_timeout: Millis(number(&cluster_settings::CONSUMER_SESSION_TIMEOUT)),
             consumer_heartbeat_interval: Millis(number(&cluster_settings::CONSUMER_HEARTBEAT_INTERVAL)),
-            offsets_retention: Millis(number(&cluster_settings::OFFSETS_RETENTION_MINUTES).saturating_mul(60_000)),
+            offsets_retention: self.topics.metadata.offsets_retention(),
             transaction_timeout_max: Millis(number(&cluster_settings::TRANSACTION_TIMEOUT_MAX)),
             transactional_id_retention: Millis(number(&cluster_settings::TRANSACTIONAL_ID_EXPIRATION)),
             setbacks: self.topics.metadata.setbacks,

@@ -17,6 +17,9 @@ pub struct Report {
     /// Which recovery that incarnation came of, in hexadecimal digits; null if there was none.
     #[serde(default)]
     pub recovery: Option<String>,
+    /// 0 in a report of an older release.
+    #[serde(default)]
+    pub cluster_version: u16,
     /// That recovery was here, and no other node has joined since: nobody is lost, and there is nothing to recover from.
     #[serde(default)]
     pub recovered: bool,
@@ -136,6 +139,7 @@ impl Report {
             cluster: state.cluster.to_string(),
             incarnation: state.cluster_incarnation.0,
             recovery: state.recovery.map(|recovery| recovery.to_string()),
+            cluster_version: state.cluster_version.0,
             recovered: false,
             shortened: None,
             node: survivor.node.0,
@@ -243,6 +247,7 @@ mod tests {
             cluster: "ab".into(),
             incarnation: 0,
             recovery: None,
+            cluster_version: 6,
             recovered: false,
             shortened: None,
             node,

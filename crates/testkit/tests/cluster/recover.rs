@@ -199,3 +199,43 @@ fn groups_and_queues_that_had_read_lost_records_get_all_new_ones() {
         shell.says("client $KAFKA accept workers orders 2 | xargs", "0 0")
     });
 }
+
+/// The survivor has the topic, and no replica of some coordinators.
+#[test]
+fn groups_and_queues_whose_positions_are_lost_skip_no_records() {
+    Folder::scenario("recover-coordinators", |folder| {
+        let mut cluster = Cluster::start(folder, 4)?;
+        let prelude = format!("KAFKA={}; {}", cluster.nodes[0].kafka, crate::links::client()?);
+        let shell = testkit::Shell::new(folder, &cluster.nodes[0]).with(&prelude);
+        // Names that differ by one in their last character have neighbouring coordinators, so these have all 16.
+        let names = |kind: &str| Vec::from_iter(('a'..='p').map(|letter| format!("{kind}-{letter}")));
+        shell.run(
+            "muster topic create orders --replication-factor 1; muster topic reassign orders --partition 0 --to node1 --wait
+            seq 5 | kcat -b $KAFKA -P -t orders; client $KAFKA trim orders 1",
+        )?;
+        for name in names("group") {
+            shell.run(&format!("muster group reset {name} --topic orders --to 3"))?;
+        }
+        wait_caught_up(&cluster, "node1")?;
+        cluster.nodes.iter_mut().try_for_each(Node::kill)?;
+        let recovered = recover(&cluster.nodes[0].data_dir, &["--yes"])?;
+        ensure!(recovered.status.success(), "{}", recovered.text());
+        cluster.nodes[0].start(&Start::Up)?;
+        cluster.nodes[0].wait_ready(PATIENCE)?;
+
+        let listed = shell.run("muster group list")?;
+        let (kept, lost): (Vec<_>, Vec<_>) = names("group").into_iter().partition(|name| listed.contains(name));
+        let (kept, lost) = kept.first().zip(lost.first()).with_context(|| format!("all or none are left: {listed}"))?;
+        let read = "kcat -b $KAFKA -q -e -X auto.offset.reset=latest -X enable.auto.commit=false -f '%s ' -G";
+        shell.says(&format!("echo \"[$({read} {kept} orders)]\""), "[4 5 ]")?;
+        shell.says(&format!("echo \"[$({read} {lost} orders)]\""), "[2 3 4 5 ]")?;
+        // With a capital as its last letter, a name has the same coordinator. A queue would otherwise begin at the end.
+        let (stem, letter) = lost.split_at(lost.len() - 1);
+        let queue = format!("{stem}{}", char::from(letter.as_bytes()[0] - 32));
+        shell.says(&format!("client $KAFKA accept {queue} orders 4 | xargs"), "0 0 0 0")?;
+
+        // Nobody can have had a position in a later topic.
+        shell.run("muster topic create later; seq 5 | kcat -b $KAFKA -P -t later")?;
+        shell.says(&format!("client $KAFKA position {lost} later"), "at -1001.")
+    });
+}

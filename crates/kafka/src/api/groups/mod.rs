@@ -12,6 +12,7 @@ pub(crate) mod heartbeat;
 pub(crate) mod join;
 pub(crate) mod leave;
 pub(crate) mod list;
+mod lost_positions;
 pub(crate) mod offset_commit;
 pub(crate) mod offset_fetch;
 pub(crate) mod sync;

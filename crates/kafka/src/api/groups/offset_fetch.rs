@@ -20,7 +20,7 @@ use kafka_protocol::messages::offset_fetch_response::{
 };
 use kafka_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse, TopicName};
 
-use super::{Failure, ask_by, member, text, unexpected};
+use super::{Failure, ask_by, lost_positions, member, text, unexpected};
 use crate::api::distinct;
 use crate::call::Call;
 use crate::topics::View;
@@ -70,7 +70,7 @@ async fn look_up(
         false => GroupsRequest::Offsets { group, topics },
     };
     let answer = ask_by(call, &group_id, Target::Leader, REACH_COORDINATOR_WITHIN, request);
-    let response = OffsetFetchResponseGroup::default().with_group_id(group_id);
+    let response = OffsetFetchResponseGroup::default().with_group_id(group_id.clone());
     let mut answer = answer.await;
     let view = call.view(false);
     if let Ok(GroupsReply::Offsets(found) | GroupsReply::StableOffsets { offsets: found, .. }) = &answer
@@ -80,6 +80,12 @@ async fn look_up(
     {
         // These offsets would be left out, and their consumer would skip to the end.
         answer = Err(Failure::Refused(GroupError::Busy));
+    }
+    if let Ok(GroupsReply::Offsets(found) | GroupsReply::StableOffsets { offsets: found, .. }) = &mut answer
+        && let Some(wanted) = &wanted
+        && let Err(failure) = lost_positions::fill(call, &view, &group_id, wanted, found).await
+    {
+        answer = Err(failure);
     }
     let error = match answer {
         Ok(GroupsReply::Offsets(found)) => return response.with_topics(describe(&view, wanted, found)),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use base::Millis;
+use base::{GroupId, Millis};
 use coordinator::GroupsReply;
 use coordinator::limits::GROUP_ID_BYTES_MAX;
 use coordinator::share::{
@@ -16,6 +16,7 @@ use futures::stream::FuturesUnordered;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ShareFetchResponse;
 use metadata::QuotaKind;
+use runtime::Clock;
 use stream::{Isolation, ListQuery};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -142,7 +143,9 @@ impl<'a> Fetch<'a> {
             let _ = self.offer(&view, *key, None, until, &mut readable).await;
         }
         let mut offers = readable.offers;
-        for offer in offers.iter_mut().filter(|_| self.settings.start == StartPosition::Latest) {
+        let begins_at_end =
+            |it: &Offer| self.start(&view, readable.sources[&it.partition].group) == StartPosition::Latest;
+        for offer in offers.iter_mut().filter(|it| begins_at_end(it)) {
             offer.initial = self.session.state.lock().first_ends.get(&offer.partition).copied().unwrap_or(offer.end);
         }
         let is_placed = self.exchange(Exchange { offers, ..Exchange::default() }).await.is_some();
@@ -150,6 +153,15 @@ impl<'a> Fetch<'a> {
             self.session.state.lock().first_ends.retain(|key, _| !unplaced.contains(key));
         }
         is_placed
+    }
+
+    /// Where the group begins in a partition in which it has no position.
+    fn start(&self, view: &View, partition: GroupId) -> StartPosition {
+        if view.metadata.may_have_lost_position(&self.request.group, partition, Clock.now().wall) {
+            StartPosition::Earliest
+        } else {
+            self.settings.start
+        }
     }
 
     /// Any node can pass acknowledgements on, so they outlast a change of the partition's leader.
@@ -229,7 +241,7 @@ impl<'a> Fetch<'a> {
                 log.high_watermark()
             }
         };
-        let initial = match (self.settings.start, by_time) {
+        let initial = match (self.start(view, group), by_time) {
             (StartPosition::Earliest, _) => offsets.start,
             (StartPosition::Latest, _) => offsets.end,
             (StartPosition::Ago(_), Some(offset)) => offset,
