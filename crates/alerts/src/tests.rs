@@ -315,7 +315,6 @@ fn a_move_stalls_by_its_size_and_the_rate() {
         epoch_base: 0,
         revival: None,
         resumes_at: None,
-        lost_positions: None,
         coordinates: None,
         assignment: Some(Assignment {
             nodes: begun.to.clone(),

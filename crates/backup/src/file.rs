@@ -47,6 +47,9 @@ pub struct Summary {
     /// The cluster could not read some of its data.
     #[serde(default)]
     pub incomplete: bool,
+    /// How often its cluster had been recovered. Backups of 0.4.0 and earlier have 0.
+    #[serde(default)]
+    pub incarnation: u64,
 }
 
 /// A backup in a list.

@@ -1,9 +1,14 @@
 //! Keeps one cluster from removing chunks that a backup of another is about to use. Each writes its own lock and then
 //! looks for others, so that at least one of two sees the other.
 
+use std::time::Duration;
+
 use crate::limits::STORE_LOCK_LIFETIME;
 use crate::store::LOCKS;
 use crate::{Error, Result, Store};
+
+/// A store that hangs must not keep a cancelled job from ending.
+const RELEASE_WITHIN: Duration = Duration::from_secs(10);
 
 /// What is being done in a store. Only different kinds exclude each other.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -19,6 +24,10 @@ impl Lock {
             Lock::Deleting => "deleting",
         }
     }
+
+    fn path(self, owner: &str) -> String {
+        format!("{LOCKS}/{owner}.{}", self.as_str())
+    }
 }
 
 impl Store {
@@ -29,7 +38,7 @@ impl Store {
         lock: Lock,
         work: impl Future<Output = std::result::Result<T, E>>,
     ) -> std::result::Result<T, E> {
-        let path = format!("{LOCKS}/{owner}.{}", lock.as_str());
+        let path = lock.path(owner);
         self.put(&path, Vec::new()).await?;
         let work = async {
             self.check_others(owner, &path, lock).await?;
@@ -38,20 +47,31 @@ impl Store {
         // A process that was frozen must notice that before it goes on with its work.
         let outcome = tokio::select! {
             biased;
-            error = self.keep_lock(&path) => Err(error.into()),
+            error = self.keep_lock(owner, lock) => Err(error.into()),
             outcome = work => outcome,
         };
         // If it stays, it expires.
-        let _ = self.delete(&path).await;
+        tokio::select! {
+            biased;
+            _ = self.delete(&path) => {}
+            () = self.sleep(RELEASE_WITHIN) => {}
+        }
         outcome
     }
 
+    /// Comes before each step that needs the lock. No timer counts the time for which a host was suspended, but whoever has
+    /// taken the lock for expired has removed it.
+    pub(crate) async fn ensure_locked(&self, owner: &str, lock: Lock) -> Result<()> {
+        self.get(&lock.path(owner)).await?.map(drop).ok_or(Error::LockLapsed)
+    }
+
     /// Renews a lock until that fails, or is so late that others may take the lock for expired.
-    async fn keep_lock(&self, path: &str) -> Error {
+    async fn keep_lock(&self, owner: &str, lock: Lock) -> Error {
         loop {
             let renew = async {
                 self.sleep(STORE_LOCK_LIFETIME / 10).await;
-                self.put(path, Vec::new()).await
+                self.ensure_locked(owner, lock).await?;
+                self.put(&lock.path(owner), Vec::new()).await
             };
             let renewed = tokio::select! {
                 biased;

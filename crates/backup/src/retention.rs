@@ -8,7 +8,8 @@ use crate::limits::STORE_REQUESTS_MAX;
 use crate::lock::Lock;
 use crate::{Error, Listed, Repository, Result, Summary, file};
 
-/// A backup stays if either rule keeps it. The newest always does.
+/// A backup stays if either rule keeps it. The newest always does, and so does the last one before each recovery, which may be
+/// the only copy of what the recovery lost.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
     /// The number of newest complete backups to keep. Incomplete backups among them are kept too.
@@ -29,6 +30,7 @@ impl Retention {
         let mut later = newest;
         let mut age_ms = 0_u64;
         let mut newer = 1;
+        let mut incarnations = BTreeSet::from([newest.incarnation]);
         for other in older {
             let step_ms = u64::try_from(later.created_ms.saturating_sub(other.created_ms)).ok();
             // A backup that is dated after a later one says nothing about the age of the others.
@@ -38,7 +40,8 @@ impl Retention {
             }
             // Nor do they inherit the age of one that is dated too early.
             let is_old = age_ms.min(newest.created_ms.abs_diff(other.created_ms)) > self.age_ms;
-            if !newest.incomplete && newer >= self.count && (self.age_ms == 0 || is_old) {
+            let precedes_recovery = !other.incomplete && incarnations.insert(other.incarnation);
+            if !newest.incomplete && !precedes_recovery && newer >= self.count && (self.age_ms == 0 || is_old) {
                 expired.push(other.name.clone());
             }
             newer += u32::from(!other.incomplete);
@@ -82,7 +85,10 @@ impl Repository {
                 let needed = self.backup(&entry.name).await?.chunks;
                 unused.retain(|id| !needed.contains(id));
             }
-            let deletions = stream::iter(unused).map(|id| async move { self.store.delete(&id.path()).await });
+            let deletions = stream::iter(unused).map(|id| async move {
+                self.store.ensure_locked(owner, Lock::Deleting).await?;
+                self.store.delete(&id.path()).await
+            });
             deletions.buffer_unordered(STORE_REQUESTS_MAX).try_collect().await
         };
         self.store.locked(owner, Lock::Deleting, work).await

@@ -182,6 +182,28 @@ fn a_backup_that_ends_late_does_not_expire_the_next_one() {
 }
 
 #[test]
+fn the_last_complete_backup_before_each_recovery_stays() {
+    let mut all: Vec<_> = (1..=7).map(summary).collect();
+    all.iter_mut().zip([0, 0, 0, 1, 1, 2, 2]).for_each(|(it, incarnation)| it.incarnation = incarnation);
+    all[2].incomplete = true;
+    let listed: Vec<_> = all.iter().map(|it| Listed { name: it.name.clone(), summary: Ok(it.clone()) }).collect();
+    assert_eq!(Retention { count: 1, age_ms: 0, step_ms_max: None }.expired(&listed, &all[6]), ["6", "4", "3", "1"]);
+}
+
+#[tokio::test]
+async fn a_writer_whose_lock_was_taken_for_expired_finishes_no_backup() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::at(folder.path().to_str().unwrap(), &S3Options::default(), true).await.unwrap();
+    let repository = Repository::open_or_create(store, None).await.unwrap();
+    let suspended = async |writer: std::sync::Arc<Writer>| {
+        std::fs::remove_file(folder.path().join("locks/me.writing")).unwrap();
+        writer.finish(summary(1), Vec::new()).await
+    };
+    assert_eq!(repository.write("me", false, suspended).await, Err(Error::LockLapsed));
+    assert!(repository.list().await.unwrap().is_empty());
+}
+
+#[test]
 fn retention_keeps_by_count_or_age_within_a_cluster_and_kind() {
     let mut all: Vec<_> = (1..=6).map(summary).collect();
     (all[0].cluster, all[1].scheduled) = ("b".into(), true);

@@ -37,6 +37,7 @@ impl Drop for Storing<'_> {
 /// Writes one backup. After an error it must not be finished.
 pub struct Writer {
     repository: Repository,
+    owner: String,
     chunks: Mutex<Chunks>,
     added_bytes: AtomicU64,
     has_failed: AtomicBool,
@@ -56,8 +57,14 @@ impl Repository {
         let work = async {
             let listed = if full { BTreeMap::new() } else { self.store.chunks().await? };
             let chunks = Mutex::new(Chunks { listed, ..Chunks::default() });
-            work(Arc::new(Writer { repository: self.clone(), chunks, added_bytes: 0.into(), has_failed: false.into() }))
-                .await
+            work(Arc::new(Writer {
+                repository: self.clone(),
+                owner: owner.to_owned(),
+                chunks,
+                added_bytes: 0.into(),
+                has_failed: false.into(),
+            }))
+            .await
         };
         self.store.locked(owner, Lock::Writing, work).await
     }
@@ -135,7 +142,9 @@ impl Writer {
         let (chunks, chunk_bytes) = std::mem::take(&mut self.chunks.lock().used).into_iter().unzip();
         let backup = Backup { summary: summary.clone(), chunks, chunk_bytes, contents };
         let codec = self.repository.codec.clone();
-        self.repository.store.put(&file::path(&summary.name), blocking(move || backup.encode(&codec)).await).await?;
+        let encoded = blocking(move || backup.encode(&codec)).await;
+        self.repository.store.ensure_locked(&self.owner, Lock::Writing).await?;
+        self.repository.store.put(&file::path(&summary.name), encoded).await?;
         Ok(summary)
     }
 }

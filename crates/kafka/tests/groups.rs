@@ -271,13 +271,13 @@ async fn committed_offsets_are_told_in_every_shape() {
         if version >= 2 {
             assert_eq!(fetch(&mut client, version, None).await, (0, vec![row("t", 1, 5, "note")]), "{version}");
         }
-        // Consumers before 3.9 know no other temporary errors here, and librdkafka asks again only after the first one.
+        // librdkafka asks again only after this error.
         node.coordinate(GroupsReply::Refused(GroupError::Busy));
         let (error, _) = fetch(&mut client, version, Some(&[("t", 0)])).await;
         assert_eq!(error, ResponseError::CoordinatorLoadInProgress.code(), "{version}");
         node.refuse(Some(ErrorCode::NoLeader));
         let (error, _) = fetch(&mut client, version, Some(&[("t", 0)])).await;
-        assert_eq!(error, ResponseError::NotCoordinator.code(), "{version}");
+        assert_eq!(error, ResponseError::CoordinatorLoadInProgress.code(), "{version}");
         node.refuse(None);
     }
 }

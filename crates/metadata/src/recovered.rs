@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::apply::Context;
 use crate::limits::{RECOVERY_EPOCHS_SKIPPED, RECOVERY_NODES_SKIPPED};
 use crate::state::NextIds;
-use crate::{CoordinatorKind, LostPositions, Metadata, NodeLifecycle, PartitionRecord, ReplicaRecord};
+use crate::{Metadata, NodeLifecycle, PartitionRecord, ReplicaRecord};
 
 /// The survivor's coordinators may know of revivals that its tables lack, at most one for each partition.
 const SETBACKS_SKIPPED: u32 = 1_000_000;
@@ -117,7 +117,9 @@ impl Metadata {
         state.tell_of_recovery(context, survival, &losses);
         state.recover_nodes(context, survival);
         let replicas = state.recover_partitions(survival);
-        state.note_lost_positions(self, survival);
+        if state.cluster_version >= ClusterVersion::V6 {
+            state.note_lost_positions(self.coordinators_lost(survival.node, survival.kept), survival.now);
+        }
         state.halt_jobs(context);
         state.recover_vms(context, survival.node);
         state.recover_apps(&losses);
@@ -191,22 +193,6 @@ impl Metadata {
             self.partitions.insert(group, fresh);
         }
         replicas
-    }
-
-    /// Marks the coordinators of consumer groups of which the survivor had no voter `before`. A learner may have nothing yet.
-    fn note_lost_positions(&mut self, before: &Metadata, survival: Survival<'_>) {
-        if self.cluster_version < ClusterVersion::V6 {
-            return;
-        }
-        let groups =
-            |state: &Metadata| state.coordinators.get(&CoordinatorKind::ConsumerGroups).cloned().unwrap_or_default();
-        let lost = LostPositions { at: survival.now, last_partition: GroupId(self.next.group) };
-        for (old, new) in groups(before).into_iter().zip(groups(self)) {
-            let voted = before.partitions[&old].replicas.iter().any(|it| it.node == survival.node && it.voter);
-            if !(voted && survival.kept.contains(&old)) {
-                self.partitions[&new].lost_positions = Some(lost);
-            }
-        }
     }
 
     /// Replicas that may still run elsewhere are not replaced until a user scales their app up again.

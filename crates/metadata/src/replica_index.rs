@@ -200,7 +200,6 @@ mod tests {
             epoch_base: 0,
             revival: None,
             resumes_at: None,
-            lost_positions: None,
             coordinates: None,
             assignment: None,
         }

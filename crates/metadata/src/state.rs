@@ -20,6 +20,7 @@ pub struct Metadata {
     pub recovery: Option<RecoveryId>,
     /// Rises whenever a recovery or a revival may have cost partitions their last entries. Since cluster version 6.
     pub setbacks: u32,
+    pub lost_positions: Option<crate::LostPositions>,
     /// Index of `__meta` whose effect this contains.
     pub applied: u64,
     /// What the revisions of keys are ahead of that index, in a cluster that was restored from a backup.
@@ -267,9 +268,6 @@ pub struct PartitionRecord {
     /// New records get no lower offset, because a group had read this far when records were lost. Since cluster version 6.
     #[n(9)]
     pub resumes_at: Option<i64>,
-    /// Only a coordinator of consumer groups can have it. Since cluster version 6.
-    #[n(10)]
-    pub lost_positions: Option<crate::LostPositions>,
 }
 
 /// One replica of a partition.

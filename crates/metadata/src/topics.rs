@@ -384,7 +384,6 @@ impl Metadata {
             epoch_base: 0,
             revival: None,
             resumes_at: None,
-            lost_positions: None,
             coordinates,
             assignment: None,
         };

@@ -160,6 +160,11 @@ fn groups_of_a_lost_coordinator_may_have_had_positions_until_those_would_have_ex
         assert_eq!(["b", "later"].map(|topic| may("a", topic, Wall(10))), [true, false]);
         assert!(!may("a", "a", Wall(9).plus(state.offsets_retention())));
     }
+    // A queue's positions would not have expired.
+    let (partition, late) = (after.topics["a"].partitions[0], Wall(9).plus(after.offsets_retention()));
+    assert!(after.queue_may_have_lost_position("a", partition, late));
+    after.group_settings.insert("a".into(), [("share.auto.offset.reset".into(), "latest".into())].into());
+    assert_eq!([Wall(10), late].map(|now| after.queue_may_have_lost_position("a", partition, now)), [true, false]);
     state.cluster_version = base::ClusterVersion::V5;
-    assert!(state.recovered(survival).0.partitions.values().all(|it| it.lost_positions.is_none()));
+    assert!(state.recovered(survival).0.lost_positions.is_none());
 }

@@ -33,7 +33,7 @@ pub struct Report {
     /// All members, as this node knows them.
     pub members: Vec<MemberReport>,
     pub partitions: Vec<PartitionReport>,
-    /// The coordinators of consumer groups that have a replica here, by number.
+    /// The coordinators of consumer groups that have a voter here, by number.
     #[serde(default)]
     pub group_coordinators_here: BTreeSet<u32>,
     /// Those that have none. A recovery loses the positions of their groups, queues and jobs.
@@ -123,13 +123,8 @@ impl Report {
                 voter: remains.voter,
             }),
         });
-        let coordinators = |is_here| {
-            let all = state
-                .partitions
-                .values()
-                .filter(|it| it.coordinates == Some(metadata::CoordinatorKind::ConsumerGroups));
-            all.filter(|it| survivor.partitions.contains_key(&it.group) == is_here).map(|it| it.partition).collect()
-        };
+        let lost = state.coordinators_lost(survivor.node, &survivor.partitions.keys().copied().collect());
+        let coordinators = state.coordinators.get(&metadata::CoordinatorKind::ConsumerGroups).map_or(0, Vec::len);
         let losses = survivor.losses();
         let volumes = state.volumes.values().filter(|volume| {
             volume.group().map_or(volume.node != survivor.node, |group| !survivor.partitions.contains_key(&group))
@@ -148,8 +143,8 @@ impl Report {
             meta: LogReport::of(&survivor.meta),
             members: members.collect(),
             partitions: partitions.collect(),
-            group_coordinators_here: coordinators(true),
-            group_coordinators_elsewhere: coordinators(false),
+            group_coordinators_here: (0..).take(coordinators).filter(|number| !lost.contains(number)).collect(),
+            group_coordinators_elsewhere: lost,
             vms_elsewhere: vms.collect(),
             volumes_elsewhere: volumes.map(|volume| volume.name.clone()).collect(),
             tokens: losses.tokens,

@@ -216,12 +216,16 @@ fn groups_and_queues_whose_positions_are_lost_skip_no_records() {
         for name in names("group") {
             shell.run(&format!("muster group reset {name} --topic orders --to 3"))?;
         }
+        let back_up = "muster backup create --store $PWD/backups --keep 1";
+        shell.run(back_up)?;
         wait_caught_up(&cluster, "node1")?;
         cluster.nodes.iter_mut().try_for_each(Node::kill)?;
         let recovered = recover(&cluster.nodes[0].data_dir, &["--yes"])?;
         ensure!(recovered.status.success(), "{}", recovered.text());
         cluster.nodes[0].start(&Start::Up)?;
         cluster.nodes[0].wait_ready(PATIENCE)?;
+        // The backup from before the recovery stays, beside the newest.
+        shell.says(&format!("{back_up}; {back_up}; echo \"$(ls backups/backups | wc -l) are kept\""), "2 are kept")?;
 
         let listed = shell.run("muster group list")?;
         let (kept, lost): (Vec<_>, Vec<_>) = names("group").into_iter().partition(|name| listed.contains(name));
@@ -236,6 +240,12 @@ fn groups_and_queues_whose_positions_are_lost_skip_no_records() {
 
         // Nobody can have had a position in a later topic.
         shell.run("muster topic create later; seq 5 | kcat -b $KAFKA -P -t later")?;
-        shell.says(&format!("client $KAFKA position {lost} later"), "at -1001.")
+        shell.says(&format!("client $KAFKA position {lost} later"), "at -1001.")?;
+
+        // The backup was made before the group had read again.
+        let restored = Cluster::start(folder, 1)?;
+        let shell = testkit::Shell::new(folder, &restored.nodes[0]).with(&format!("KAFKA={}", restored.nodes[0].kafka));
+        shell.run("muster backup restore latest --store $PWD/backups")?;
+        shell.says(&format!("echo \"[$({read} {lost} orders)]\""), "[2 3 4 5 ]")
     });
 }

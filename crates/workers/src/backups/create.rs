@@ -161,6 +161,7 @@ impl Backups {
             volumes: contents.volumes.len() as u64,
             images: contents.images.len() as u64,
             bytes: state_bytes + contents.data_bytes(),
+            incarnation: metadata.cluster_incarnation.0,
             incomplete: !progress.flaws().is_empty(),
             ..Summary::default()
         };

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use base::simulation::{Plant, planted};
-use base::{ErrorCode, GroupId, Millis};
+use base::{ErrorCode, GroupId, Millis, Wall};
 use coordinator::{Commit, CommittedOffset, GroupError, GroupsReply, GroupsRequest, Member, TopicCommit};
 use engine::{ReadPartition, Reply, Request, Target};
 use futures::StreamExt;
@@ -92,6 +92,12 @@ impl<'a> Backlog<'a> {
 
     pub fn lag(&self) -> u64 {
         self.positions.iter().map(Position::lag).sum()
+    }
+
+    /// Whether a recovery has lost the group. Only its consumers know which kind of group it was, so no commit may create it.
+    pub fn is_lost(&self, metadata: &Metadata, now: Wall) -> bool {
+        let mut partitions = self.positions.iter().map(|it| it.topic.partitions[it.partition.unsigned_abs() as usize]);
+        self.lacks_group && partitions.any(|it| metadata.may_have_lost_position(self.group, it, now))
     }
 
     pub fn topic_with_records(&self) -> Option<&str> {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use auth::acl::ResourceType;
-use base::{ErrorCode, Millis};
+use base::Millis;
 use coordinator::{CommittedOffset, GroupError, GroupsReply, GroupsRequest, TopicOffsets};
 use engine::{Request, Target};
 use futures::future::join_all;
@@ -19,6 +19,7 @@ use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseTopics,
 };
 use kafka_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse, TopicName};
+use metadata::CoordinatorKind;
 
 use super::{Failure, ask_by, lost_positions, member, text, unexpected};
 use crate::api::distinct;
@@ -103,15 +104,14 @@ async fn look_up(
             return response.with_topics(topics);
         }
         Ok(other) => unexpected(other).error(),
-        // All clients ask the same node again after this error.
-        Err(Failure::Refused(GroupError::Busy) | Failure::Failed(ErrorCode::Busy)) => {
-            ResponseError::CoordinatorLoadInProgress
-        }
         Err(failure) => failure.error(),
     };
+    let has_coordinators = view.metadata.coordinators.contains_key(&CoordinatorKind::ConsumerGroups);
     let error = match error {
-        // Java's consumers before 3.9 do not know the first error here.
-        ResponseError::CoordinatorNotAvailable => ResponseError::NotCoordinator,
+        // All clients ask again after this error. Only if there are no coordinators yet must they look for one, which creates them.
+        ResponseError::CoordinatorNotAvailable | ResponseError::NotCoordinator if has_coordinators => {
+            ResponseError::CoordinatorLoadInProgress
+        }
         error => error,
     };
     if call.version >= OWN_ERROR_SINCE {

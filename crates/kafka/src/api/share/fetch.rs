@@ -157,7 +157,7 @@ impl<'a> Fetch<'a> {
 
     /// Where the group begins in a partition in which it has no position.
     fn start(&self, view: &View, partition: GroupId) -> StartPosition {
-        if view.metadata.may_have_lost_position(&self.request.group, partition, Clock.now().wall) {
+        if view.metadata.queue_may_have_lost_position(&self.request.group, partition, Clock.now().wall) {
             StartPosition::Earliest
         } else {
             self.settings.start
