@@ -253,7 +253,10 @@ impl VirtualDisk {
                 target.write(offset, data, sync && !self.lies_about_sync);
                 if let Some(names) = self.links.iter().find(|names| names.contains(&file)) {
                     let written = target.clone();
-                    self.files.extend(names.map(|name| (name, written.clone())));
+                    // A name that has vanished stays away.
+                    for name in names {
+                        self.files.entry(*name).and_modify(|it| it.clone_from(&written));
+                    }
                 }
                 Ok(DiskDone::Done)
             }
