@@ -243,8 +243,10 @@ fn groups_and_queues_whose_positions_are_lost_skip_no_records() {
         shell.says(&format!("client $KAFKA position {lost} later"), "at -1001.")?;
 
         // The backup was made before the group had read again.
-        let restored = Cluster::start(folder, 1)?;
-        let shell = testkit::Shell::new(folder, &restored.nodes[0]).with(&format!("KAFKA={}", restored.nodes[0].kafka));
+        let mut restored = Node::new("restored", folder.path())?;
+        restored.start(&Start::Up)?;
+        restored.wait_ready(PATIENCE)?;
+        let shell = testkit::Shell::new(folder, &restored).with(&format!("KAFKA={}", restored.kafka));
         shell.run("muster backup restore latest --store $PWD/backups")?;
         shell.says(&format!("echo \"[$({read} {lost} orders)]\""), "[2 3 4 5 ]")
     });
