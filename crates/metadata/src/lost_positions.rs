@@ -8,7 +8,7 @@ use minicbor::{Decode, Encode};
 
 use crate::{CoordinatorKind, Metadata};
 
-/// What the last recovery that lost positions knows about them. Since cluster version 6.
+/// Says which groups may have lost their positions in a recovery, and when. Since cluster version 6.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct LostPositions {
     #[n(0)]

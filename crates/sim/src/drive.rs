@@ -220,6 +220,7 @@ impl World {
         let is_of_lost_index = self.nodes[node].lost_indexes.iter().any(|file| what.contains(&file.name()));
         // A disk that takes no writes cannot store the new index. The node says so, and tries again later.
         let is_disk_broken = what.ends_with(BROKEN);
+        // The warning says either that records are lost, or that the replica is rebuilt from the others.
         let gives_up_records = what.contains("are lost") || what.contains("anew");
         if is_of_lost_index && gives_up_records && !is_disk_broken && !self.nodes[node].disk.has_rotted {
             self.fail(crate::rot::REPAIRED, format!("n{node}: {what}"));

@@ -174,6 +174,17 @@ fn grown_again(cluster: &mut Cluster) -> anyhow::Result<()> {
     cluster.wait_ready(PATIENCE)
 }
 
+/// Kills all nodes once the first has caught up, and starts that one as the whole cluster.
+fn recover_first_node(cluster: &mut Cluster) -> anyhow::Result<()> {
+    wait_caught_up(cluster, "node1")?;
+    cluster.nodes.iter_mut().try_for_each(Node::kill)?;
+    let recovered = recover(&cluster.nodes[0].data_dir, &["--yes"])?;
+    ensure!(recovered.status.success(), "{}", recovered.text());
+    cluster.nodes[0].start(&Start::Up)?;
+    cluster.nodes[0].wait_ready(PATIENCE)?;
+    Ok(())
+}
+
 /// The survivor has the positions, and no replica of the topic.
 #[test]
 fn groups_and_queues_that_had_read_lost_records_get_all_new_ones() {
@@ -187,12 +198,7 @@ fn groups_and_queues_that_had_read_lost_records_get_all_new_ones() {
             seq 5 | kcat -b $KAFKA -P -t orders; client $KAFKA accept workers orders 5
             muster topic consume orders --group billing",
         )?;
-        wait_caught_up(&cluster, "node1")?;
-        cluster.nodes.iter_mut().try_for_each(Node::kill)?;
-        let recovered = recover(&cluster.nodes[0].data_dir, &["--yes"])?;
-        ensure!(recovered.status.success(), "{}", recovered.text());
-        cluster.nodes[0].start(&Start::Up)?;
-        cluster.nodes[0].wait_ready(PATIENCE)?;
+        recover_first_node(&mut cluster)?;
 
         shell.run("seq 6 7 | kcat -b $KAFKA -P -t orders")?;
         shell.says("muster topic consume orders --group billing --format '{offset}={value}' | xargs", "5=6 6=7")?;
@@ -218,12 +224,7 @@ fn groups_and_queues_whose_positions_are_lost_skip_no_records() {
         }
         let back_up = "muster backup create --store $PWD/backups --keep 1";
         shell.run(back_up)?;
-        wait_caught_up(&cluster, "node1")?;
-        cluster.nodes.iter_mut().try_for_each(Node::kill)?;
-        let recovered = recover(&cluster.nodes[0].data_dir, &["--yes"])?;
-        ensure!(recovered.status.success(), "{}", recovered.text());
-        cluster.nodes[0].start(&Start::Up)?;
-        cluster.nodes[0].wait_ready(PATIENCE)?;
+        recover_first_node(&mut cluster)?;
         // The backup from before the recovery stays, beside the newest.
         shell.says(&format!("{back_up}; {back_up}; echo \"$(ls backups/backups | wc -l) are kept\""), "2 are kept")?;
 
