@@ -12,6 +12,8 @@ const LANES: u32 = 4;
 /// What an altered store can make a node spend.
 const MEMORY_KIB_MAX: u32 = 512 << 10;
 const PASSES_MAX: u32 = 16;
+/// The same data needs one more name each time that a deletion of it is interrupted.
+const NAMES_MAX: usize = 10_000;
 
 /// The name of a chunk. In an encrypted store the hash is keyed, so that it says nothing about the content.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
@@ -21,6 +23,12 @@ pub struct ChunkId(#[cbor(n(0), with = "minicbor::bytes")] pub(crate) [u8; 32]);
 impl ChunkId {
     pub(crate) fn parse(name: &str) -> Option<ChunkId> {
         blake3::Hash::from_hex(name).ok().map(|hash| ChunkId(hash.into()))
+    }
+
+    /// The names that the data with this hash may have, in the order in which a backup tries them.
+    pub(crate) fn names(self) -> impl Iterator<Item = ChunkId> {
+        let next = |id: &ChunkId| Some(ChunkId(blake3::derive_key("muster backup 1 next name", &id.0)));
+        std::iter::successors(Some(self), next).take(NAMES_MAX)
     }
 
     pub(crate) fn path(self) -> String {

@@ -7,6 +7,7 @@
 
 mod check;
 mod codec;
+mod condemned;
 mod error;
 mod file;
 mod latest;

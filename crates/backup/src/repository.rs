@@ -156,7 +156,8 @@ impl Repository {
         let stored = self.store.get(&id.path()).await?;
         let stored = stored.ok_or_else(|| Error::Damaged { file: id.path(), problem: "is missing" })?;
         let codec = self.codec.clone();
-        let plain = blocking(move || codec.unpack(&stored).filter(|plain| codec.hash(plain) == id)).await;
+        let unpack = move || codec.unpack(&stored).filter(|plain| codec.hash(plain).names().any(|name| name == id));
+        let plain = blocking(unpack).await;
         plain.ok_or_else(|| Error::altered(&id.path()))
     }
 }

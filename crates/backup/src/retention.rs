@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use futures::{StreamExt, TryStreamExt, stream};
 
+use crate::condemned::CHUNKS_PER_ANNOUNCEMENT;
 use crate::limits::STORE_REQUESTS_MAX;
 use crate::lock::Lock;
 use crate::{Error, Listed, Repository, Result, Summary, file};
@@ -85,10 +86,10 @@ impl Repository {
                 let needed = self.backup(&entry.name).await?.chunks;
                 unused.retain(|id| !needed.contains(id));
             }
-            let deletions = stream::iter(unused).map(|id| async move {
-                self.store.ensure_locked(owner, Lock::Deleting).await?;
-                self.store.delete(&id.path()).await
-            });
+            let attempt = self.store.condemned().await?.next_attempt(owner);
+            let batches = stream::iter(unused).chunks(CHUNKS_PER_ANNOUNCEMENT);
+            let deletions =
+                batches.map(|chunks| async move { self.store.delete_chunks(owner, attempt, &chunks).await });
             deletions.buffer_unordered(STORE_REQUESTS_MAX).try_collect().await
         };
         self.store.locked(owner, Lock::Deleting, work).await

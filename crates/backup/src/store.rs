@@ -22,6 +22,7 @@ use crate::{Error, Result};
 
 pub(crate) const BACKUPS: &str = "backups";
 pub(crate) const CHUNKS: &str = "chunks";
+pub(crate) const CONDEMNED: &str = "condemned";
 pub(crate) const LOCKS: &str = "locks";
 
 /// Where a store is.
@@ -152,7 +153,7 @@ impl Store {
     }
 
     pub(crate) async fn make_private(&self) -> Result<()> {
-        self.backend.make_private(&[BACKUPS, CHUNKS, LOCKS]).await
+        self.backend.make_private(&[BACKUPS, CHUNKS, CONDEMNED, LOCKS]).await
     }
 
     pub(crate) async fn remove_unfinished(&self, before_ms: i64) {

@@ -3,6 +3,7 @@ use std::path::Path;
 use super::*;
 
 const PASSPHRASE: &str = "correct horse battery";
+const VERSION: base::ClusterVersion = base::ClusterVersion::V6;
 
 async fn store(path: &Path) -> Store {
     Store::at(path.to_str().unwrap(), &S3Options::default(), true).await.unwrap()
@@ -20,7 +21,7 @@ async fn write(repository: &Repository, number: i64, chunks: &[&str]) -> Summary
         }
         writer.finish(summary(number), b"contents".to_vec()).await
     };
-    repository.write("me", false, work).await.unwrap()
+    repository.write("me", VERSION, false, work).await.unwrap()
 }
 
 async fn read(repository: &Repository, name: &str) -> Result<Vec<String>> {
@@ -80,7 +81,7 @@ async fn chunks_are_shared_and_go_with_their_last_backup() {
     assert_eq!(repository.expire(Retention { count: 1, ..Retention::default() }, &newest).await.unwrap(), ["1"]);
 
     // Neither while another cluster writes, nor while a backup cannot be read.
-    let meanwhile = repository.write("other", false, async |_| repository.collect("me").await).await;
+    let meanwhile = repository.write("other", VERSION, false, async |_| repository.collect("me").await).await;
     assert_eq!(meanwhile, Err(Error::Locked("writing")));
     std::fs::write(folder.path().join("backups/0"), "damaged").unwrap();
     assert!(matches!(repository.collect("me").await, Err(Error::Damaged { .. })));
@@ -199,8 +200,34 @@ async fn a_writer_whose_lock_was_taken_for_expired_finishes_no_backup() {
         std::fs::remove_file(folder.path().join("locks/me.writing")).unwrap();
         writer.finish(summary(1), Vec::new()).await
     };
-    assert_eq!(repository.write("me", false, suspended).await, Err(Error::LockLapsed));
+    assert_eq!(repository.write("me", VERSION, false, suspended).await, Err(Error::LockLapsed));
     assert!(repository.list().await.unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn a_deletion_that_arrives_late_damages_no_backup() {
+    let folder = tempfile::tempdir().unwrap();
+    let repository = Repository::open_or_create(store(folder.path()).await, Some(PASSPHRASE)).await.unwrap();
+    write(&repository, 1, &["again"]).await;
+    let mut late = Vec::new();
+    for number in 1..4 {
+        let id = repository.backup(&number.to_string()).await.unwrap().chunks.pop_first().unwrap();
+        repository.delete(&number.to_string()).await.unwrap();
+        // The deleter gets as far as its announcement, and has no lock any more.
+        let attempt = repository.store.condemned().await.unwrap().next_attempt("other");
+        assert_eq!(repository.store.delete_chunks("other", attempt, &[id]).await, Err(Error::LockLapsed));
+        late.push(id);
+
+        write(&repository, number + 1, &["again"]).await;
+        // An attempt that succeeds must not withdraw the earlier announcement.
+        repository.collect("other").await.unwrap();
+        assert_eq!(write(&repository, number + 1, &["again"]).await.added_bytes, 0);
+        for id in &late {
+            repository.store.delete(&id.path()).await.unwrap();
+        }
+        assert_eq!(read(&repository, &(number + 1).to_string()).await.unwrap(), ["again"]);
+    }
+    assert_eq!(repository.store.list(store::CONDEMNED).await.unwrap().len(), late.len());
 }
 
 #[test]

@@ -4,9 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use base::ClusterVersion;
+use base::simulation::{Plant, planted};
 use parking_lot::Mutex;
 
 use crate::codec::blocking;
+use crate::condemned::Condemned;
 use crate::lock::Lock;
 use crate::{Backup, ChunkId, Error, Repository, Result, Summary, file};
 
@@ -38,28 +41,35 @@ impl Drop for Storing<'_> {
 pub struct Writer {
     repository: Repository,
     owner: String,
+    condemned: Condemned,
     chunks: Mutex<Chunks>,
     added_bytes: AtomicU64,
     has_failed: AtomicBool,
 }
 
 impl Repository {
-    /// Lets `work` write a backup. With `full`, it relies on no chunk that is there already.
+    /// Lets `work` write a backup. With `full`, it relies on no chunk that is there already. Releases that
+    /// know the cluster `version` can read it.
     ///
     /// # Errors
     /// Those of `work`; if another `owner` is deleting.
     pub async fn write<T, E: From<Error>, F: Future<Output = std::result::Result<T, E>>>(
         &self,
         owner: &str,
+        version: ClusterVersion,
         full: bool,
         work: impl FnOnce(Arc<Writer>) -> F,
     ) -> std::result::Result<T, E> {
         let work = async {
-            let listed = if full { BTreeMap::new() } else { self.store.chunks().await? };
+            let renames = version >= ClusterVersion::V6 && !planted(Plant::BackupUsesCondemnedChunks);
+            let condemned = if renames { self.store.condemned().await? } else { Condemned::default() };
+            let mut listed = if full { BTreeMap::new() } else { self.store.chunks().await? };
+            listed.retain(|id, _| !condemned.contains(*id));
             let chunks = Mutex::new(Chunks { listed, ..Chunks::default() });
             work(Arc::new(Writer {
                 repository: self.clone(),
                 owner: owner.to_owned(),
+                condemned,
                 chunks,
                 added_bytes: 0.into(),
                 has_failed: false.into(),
@@ -83,7 +93,9 @@ impl Writer {
     /// The store's.
     pub async fn put(&self, plain: Vec<u8>) -> Result<ChunkId> {
         let codec = self.repository.codec.clone();
-        let (id, plain, codec) = blocking(move || (codec.hash(&plain), plain, codec)).await;
+        let (hash, plain, codec) = blocking(move || (codec.hash(&plain), plain, codec)).await;
+        let id = hash.names().find(|id| !self.condemned.contains(*id));
+        let id = id.ok_or_else(|| Error::Invalid("deletions in this store keep failing; use another store".into()))?;
         if self.reuse(id) {
             return Ok(id);
         }
@@ -143,8 +155,14 @@ impl Writer {
         let backup = Backup { summary: summary.clone(), chunks, chunk_bytes, contents };
         let codec = self.repository.codec.clone();
         let encoded = blocking(move || backup.encode(&codec)).await;
-        self.repository.store.ensure_locked(&self.owner, Lock::Writing).await?;
-        self.repository.store.put(&file::path(&summary.name), encoded).await?;
-        Ok(summary)
+        let (store, path) = (&self.repository.store, file::path(&summary.name));
+        store.ensure_locked(&self.owner, Lock::Writing).await?;
+        store.put(&path, encoded).await?;
+        // If the host was suspended in between, others may have deleted the chunks.
+        let still_locked = store.ensure_locked(&self.owner, Lock::Writing).await;
+        if still_locked == Err(Error::LockLapsed) {
+            store.delete(&path).await?;
+        }
+        still_locked.map(|()| summary)
     }
 }

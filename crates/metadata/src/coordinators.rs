@@ -32,11 +32,16 @@ impl Metadata {
     /// The group of replicas that coordinates whatever has that name; `None` as long as there are no coordinators.
     #[must_use]
     pub fn coordinator(&self, kind: CoordinatorKind, name: &str) -> Option<GroupId> {
-        let groups = self.coordinators.get(&kind)?;
+        self.coordinators.get(&kind)?.get(self.coordinator_number(kind, name)).copied()
+    }
+
+    /// The number that the coordinator of that name has, or will have.
+    pub(crate) fn coordinator_number(&self, kind: CoordinatorKind, name: &str) -> usize {
+        let count = self.coordinators.get(&kind).map_or(base::limits::COORDINATOR_PARTITIONS as usize, Vec::len);
         // Java's `String.hashCode`, as Kafka does it.
         let hash = name.encode_utf16().fold(0_u32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
         let hash = hash.cast_signed().checked_abs().unwrap_or(0).unsigned_abs() as usize;
-        groups.get(hash % groups.len().max(1)).copied()
+        hash % count.max(1)
     }
 
     pub(crate) fn create_coordinators(&mut self, context: Context, kind: CoordinatorKind, partitions: u32) -> Applied {

@@ -2,23 +2,59 @@
 //! The names of those groups are lost too, so every group of their coordinators begins at the oldest record instead.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use base::{GroupId, NodeId, Wall};
+use itertools::Itertools;
 use minicbor::{Decode, Encode};
 
 use crate::{CoordinatorKind, Metadata};
 
-/// Says which groups may have lost their positions in a recovery, and when. Since cluster version 6.
+/// Says which groups may have lost their positions in a topic, and when. Restores and links copy it with the topic.
+/// Since cluster version 6.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct LostPositions {
     #[n(0)]
     pub at: Wall,
-    /// Partitions with a higher id were created later, so nobody had a position in them.
+    /// The topic had so many partitions. Nobody had a position in later ones.
     #[n(1)]
-    pub last_partition: GroupId,
+    pub partitions: u32,
     /// The numbers of the coordinators of consumer groups, also those of earlier recoveries.
     #[n(2)]
     pub coordinators: BTreeSet<u32>,
+}
+
+impl LostPositions {
+    /// A link asks its source for this setting of a topic. Its value is the text of [`fmt::Display`].
+    pub const SETTING: &str = "muster.lost.positions";
+
+    #[must_use]
+    pub fn parse(text: &str) -> Option<LostPositions> {
+        let (at, partitions, coordinators) = text.split(';').collect_tuple()?;
+        let number = |text: &str| text.parse().ok().filter(|number| *number < base::limits::COORDINATOR_PARTITIONS);
+        Some(LostPositions {
+            at: Wall(at.parse().ok()?),
+            partitions: partitions.parse().ok()?,
+            coordinators: coordinators.split(',').map(number).collect::<Option<_>>()?,
+        })
+    }
+
+    /// Covers the `other` loss too.
+    #[must_use]
+    pub fn and(mut self, other: Option<&LostPositions>) -> LostPositions {
+        if let Some(other) = other {
+            self.at = self.at.max(other.at);
+            self.partitions = self.partitions.max(other.partitions);
+            self.coordinators.extend(&other.coordinators);
+        }
+        self
+    }
+}
+
+impl fmt::Display for LostPositions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{};{};{}", self.at.0, self.partitions, self.coordinators.iter().format(","))
+    }
 }
 
 impl Metadata {
@@ -32,10 +68,11 @@ impl Metadata {
             .collect()
     }
 
-    pub(crate) fn note_lost_positions(&mut self, mut coordinators: BTreeSet<u32>, at: Wall) {
-        if !coordinators.is_empty() {
-            coordinators.extend(self.lost_positions.take().into_iter().flat_map(|earlier| earlier.coordinators));
-            self.lost_positions = Some(LostPositions { at, last_partition: GroupId(self.next.group), coordinators });
+    pub(crate) fn note_lost_positions(&mut self, coordinators: &BTreeSet<u32>, at: Wall) {
+        for (name, topic) in self.topics.clone().into_iter().filter(|_| !coordinators.is_empty()) {
+            let partitions = topic.partitions.len() as u32;
+            let lost = LostPositions { at, partitions, coordinators: coordinators.clone() };
+            self.topics[&name].lost_positions = Some(lost.and(topic.lost_positions.as_ref()));
         }
     }
 
@@ -53,8 +90,9 @@ impl Metadata {
     }
 
     fn loss_of(&self, group: &str, partition: GroupId) -> Option<&LostPositions> {
-        let lost = self.lost_positions.as_ref().filter(|lost| partition <= lost.last_partition)?;
-        let coordinator = self.partitions.get(&self.coordinator(CoordinatorKind::ConsumerGroups, group)?)?;
-        lost.coordinators.contains(&coordinator.partition).then_some(lost)
+        let partition = self.partitions.get(&partition)?;
+        let lost = self.topics.get(&partition.topic)?.lost_positions.as_ref()?;
+        let coordinator = self.coordinator_number(CoordinatorKind::ConsumerGroups, group) as u32;
+        (partition.partition < lost.partitions && lost.coordinators.contains(&coordinator)).then_some(lost)
     }
 }

@@ -47,7 +47,12 @@ fn link_properties(change: &LinkChange) -> Properties {
         LinkChange::Create(..) | LinkChange::Update(..) => row(since, BOUNDED, Refuse, &[GrantsAccess]),
         LinkChange::Step(_, LinkStep::Topic(copy)) => {
             let cost = UNBOUNDED.plus(partitions_bytes(&copy.name, copy.partitions, copy.replication_factor));
-            row(since, cost, Refuse, &[CreatesPartitions])
+            row(
+                if copy.lost_positions.is_some() { ClusterVersion::V6 } else { since },
+                cost,
+                Refuse,
+                &[CreatesPartitions],
+            )
         }
         LinkChange::Step(_, LinkStep::AddAcls(_)) => row(since, UNBOUNDED, Refuse, &[GrantsAccess]),
         LinkChange::Step(_, LinkStep::Missed(..) | LinkStep::Obstacles(_)) => row(since, BOUNDED, Refuse, &[]),
@@ -446,9 +451,14 @@ impl Command {
                 BackupChange::Schedule(_) => row(V3, BOUNDED, Accept, &[Erases]),
                 BackupChange::Begin(..) => row(V3, BOUNDED, Accept, &[]),
                 BackupChange::Stage(_, part) => match part {
-                    RestorePart::Topic { name, partitions, replication_factor, .. } => {
+                    RestorePart::Topic { name, partitions, replication_factor, lost_positions, .. } => {
                         let cost = UNBOUNDED.plus(partitions_bytes(name, *partitions, *replication_factor));
-                        row(V3, cost, Refuse, &[CreatesPartitions])
+                        row(
+                            if lost_positions.is_some() { ClusterVersion::V6 } else { V3 },
+                            cost,
+                            Refuse,
+                            &[CreatesPartitions],
+                        )
                     }
                     RestorePart::Volume { owner: Some(_), .. } | RestorePart::Volume { replicas: Some(_), .. } => {
                         row(ClusterVersion::V5, UNBOUNDED, Refuse, &[])

@@ -118,7 +118,7 @@ impl Metadata {
         state.recover_nodes(context, survival);
         let replicas = state.recover_partitions(survival);
         if state.cluster_version >= ClusterVersion::V6 {
-            state.note_lost_positions(self.coordinators_lost(survival.node, survival.kept), survival.now);
+            state.note_lost_positions(&self.coordinators_lost(survival.node, survival.kept), survival.now);
         }
         state.halt_jobs(context);
         state.recover_vms(context, survival.node);

@@ -139,8 +139,6 @@ struct Snapshot {
     conditions: Option<BTreeMap<NodeId, crate::NodeCondition>>,
     #[n(76)]
     setbacks: Option<u32>,
-    #[n(77)]
-    lost_positions: Option<crate::LostPositions>,
     #[n(74)]
     predates_balancing: Option<bool>,
     #[n(40)]
@@ -203,7 +201,6 @@ impl Metadata {
             tiers,
             conditions,
             setbacks,
-            lost_positions,
             predates_balancing,
             apps,
             jobs,
@@ -257,7 +254,6 @@ impl Metadata {
             webhooks: optional_table(webhooks),
             links: optional_table(links),
             setbacks: Some(*setbacks).filter(|count| *count > 0),
-            lost_positions: lost_positions.clone(),
             conditions: (!conditions.is_empty()).then(|| conditions.clone().into_iter().collect()),
             tiers: Some(crate::tiers::Tiers::clone(tiers)).filter(|it| *it != Default::default()),
             predates_balancing: predates_balancing.then_some(true),
@@ -356,7 +352,6 @@ impl From<Snapshot> for Metadata {
             tiers,
             conditions,
             setbacks,
-            lost_positions,
             predates_balancing,
             images,
             image_copies,
@@ -398,7 +393,6 @@ impl From<Snapshot> for Metadata {
             webhooks: webhooks.into_iter().flatten().collect(),
             links: links.into_iter().flatten().collect(),
             setbacks: setbacks.unwrap_or(0),
-            lost_positions,
             conditions: conditions.into_iter().flatten().collect(),
             tiers: tiers.unwrap_or_default().into(),
             predates_balancing: predates_balancing.unwrap_or(false),

@@ -20,7 +20,6 @@ pub struct Metadata {
     pub recovery: Option<RecoveryId>,
     /// Rises whenever a recovery or a revival may have cost partitions their last entries. Since cluster version 6.
     pub setbacks: u32,
-    pub lost_positions: Option<crate::LostPositions>,
     /// Index of `__meta` whose effect this contains.
     pub applied: u64,
     /// What the revisions of keys are ahead of that index, in a cluster that was restored from a backup.
@@ -236,6 +235,8 @@ pub struct TopicRecord {
     pub config: Vec<(String, String)>,
     #[n(5)]
     pub created: Wall,
+    #[n(6)]
+    pub lost_positions: Option<crate::LostPositions>,
 }
 
 /// A partition: a Raft group of its own.

@@ -210,6 +210,7 @@ impl Metadata {
             replication_factor,
             config: own.map_or_else(|| config.to_vec(), OwnTopic::bounds),
             created: context.now,
+            lost_positions: None,
         };
         self.topics.insert(name.to_owned(), record);
         let event = json!({ "event": "topic.created", "topic": name, "partitions": partitions });

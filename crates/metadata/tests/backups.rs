@@ -45,7 +45,14 @@ fn stage(state: &mut Metadata) -> u64 {
     let spec = VmSpec { cpus: 1, memory_mib: 128, image: "minimal".into(), node: None, options: None };
     let (name, topic_id) = ("orders".to_owned(), TopicId([2; 16]));
     let parts = [
-        RestorePart::Topic { name, topic_id, partitions: 2, replication_factor: None, config: Vec::new() },
+        RestorePart::Topic {
+            name,
+            topic_id,
+            partitions: 2,
+            replication_factor: None,
+            config: Vec::new(),
+            lost_positions: None,
+        },
         RestorePart::Volume { name: "data".into(), node: NODE, size_mib: 16, owner: None, replicas: None },
         RestorePart::State(old.for_backup().encode()),
     ];

@@ -746,6 +746,7 @@ fn links() {
         replication_factor: Some(3),
         epoch_base: 4,
         settings: vec![("key".into(), None)],
+        lost_positions: None,
     };
     let group = base::GroupId(5);
     fixtures.each(

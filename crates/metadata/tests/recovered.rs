@@ -165,6 +165,14 @@ fn groups_of_a_lost_coordinator_may_have_had_positions_until_those_would_have_ex
     assert!(after.queue_may_have_lost_position("a", partition, late));
     after.group_settings.insert("a".into(), [("share.auto.offset.reset".into(), "latest".into())].into());
     assert_eq!([Wall(10), late].map(|now| after.queue_may_have_lost_position("a", partition, now)), [true, false]);
+    // Links read this text, also those of other releases.
+    let lost = after.topics["a"].lost_positions.clone().unwrap();
+    assert_eq!(metadata::LostPositions::parse(&lost.to_string()), Some(lost));
+    let parsed = ["9;2;0,15", "9;2;", "9;2;16", "9;-2;0", "9;2;0;1"].map(metadata::LostPositions::parse);
+    assert_eq!(
+        parsed.map(|it| it.map(|it| (it.at.0, it.partitions, it.coordinators.len()))),
+        [Some((9, 2, 2)), None, None, None, None]
+    );
     state.cluster_version = base::ClusterVersion::V5;
-    assert!(state.recovered(survival).0.lost_positions.is_none());
+    assert!(state.recovered(survival).0.topics.values().all(|topic| topic.lost_positions.is_none()));
 }

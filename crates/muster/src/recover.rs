@@ -198,7 +198,7 @@ fn lost_positions(report: &Report) -> Option<String> {
     Some(format!(
         "  the positions of the groups, queues and jobs of {lost} of {all} coordinators: each that `muster group list` lacks {fate}\n  \
          To choose where a group or a job goes on, use `muster group reset` before its consumers start; do not reset \
-         a queue\n  A link cannot copy this, so let all consumers commit before you promote a standby\n"
+         a queue\n"
     ))
 }
 

@@ -135,6 +135,8 @@ pub fn own_checker(mistake: Mistake) -> Option<&'static str> {
         Plant::DrainTakesSilenceAsFinal => moves::PATIENT,
         Plant::SnapshotPlacedApart => volumes::TOGETHER,
         Plant::StalledGuestMoved => volumes::STAYS_PUT,
+        Plant::BackupUsesCondemnedChunks => backups::SOUND,
+        Plant::LinkForgetsLostPositions => links::POSITIONS,
         Plant::BackupEndsAtLostObject => backups::SAVES_THE_REST,
         Plant::UnusedStoreKept => tiers::REPLACEABLE,
         Plant::ShareMissesInSilence => queue::NAMED,

@@ -322,10 +322,11 @@ fn check_state(found: &Survivor, state: &Metadata, before: &Checks, applied: u64
 fn check_positions(found: &Survivor, state: &Metadata) -> Result<(), String> {
     let coordinators = state.coordinators.get(&metadata::CoordinatorKind::ConsumerGroups).into_iter().flatten();
     let mut empty = coordinators.filter(|group| !found.partitions.contains_key(group));
-    let last = state.topics.values().flat_map(|topic| &topic.partitions).max().copied();
     let is_unmarked = |group: &&GroupId| {
-        let lost = state.lost_positions.as_ref().filter(|lost| Some(lost.last_partition) >= last);
-        !lost.is_some_and(|lost| lost.coordinators.contains(&state.partitions[*group].partition))
+        state.topics.values().any(|topic| {
+            let lost = topic.lost_positions.as_ref().filter(|lost| lost.partitions as usize >= topic.partitions.len());
+            !lost.is_some_and(|lost| lost.coordinators.contains(&state.partitions[*group].partition))
+        })
     };
     match empty.find(is_unmarked).filter(|_| state.cluster_version >= base::ClusterVersion::V6) {
         Some(group) => Err(format!("coordinator {group} has lost its positions, and its groups would skip records")),

@@ -347,6 +347,10 @@ super::table! {
             "A backup reads the offsets of consumer groups after the records.",
         RestoreForgetsKeys "restore-forgets-keys"
             "A restore of a whole cluster leaves out its keys.",
+        BackupUsesCondemnedChunks "backup-uses-condemned-chunks"
+            "A backup relies on chunks that an interrupted deletion may still hit.",
+        LinkForgetsLostPositions "link-forgets-lost-positions"
+            "A link does not copy which groups have lost their positions in a recovery of its source.",
         BackupReusesOldSnapshot "backup-reuses-old-snapshot"
             "A backup saves a volume from the snapshot that an earlier backup left behind.",
         LinkCopiesAborted "link-copies-aborted"

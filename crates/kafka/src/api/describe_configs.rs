@@ -10,7 +10,7 @@ use kafka_protocol::messages::describe_configs_response::{
 };
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
-use metadata::{Metadata, OwnTopic, cluster_settings};
+use metadata::{LostPositions, Metadata, OwnTopic, cluster_settings};
 use stream::topic::{self, Effect, Setting, ValueType};
 
 use crate::access::{Caller, listener_name};
@@ -61,6 +61,8 @@ pub(crate) fn answer(call: &Call, request: &DescribeConfigsRequest) -> DescribeC
             }
         };
         if let Some(keys) = resource.configuration_keys.as_ref().filter(|keys| !keys.is_empty()) {
+            configs
+                .extend(for_links(&view.metadata, &resource.resource_name).filter(|_| resource.resource_type == TOPIC));
             configs.retain(|config| keys.contains(&config.name));
         }
         for config in &mut configs {
@@ -101,6 +103,14 @@ fn of_topic(view: &View, name: &str) -> Result<Vec<DescribeConfigsResourceResult
             .with_documentation(Some(documentation(setting, setting.effect()).into()))
     });
     Ok(configs.collect())
+}
+
+/// Only whoever asks for it by name gets it, so that tools which copy all settings of a topic never see it.
+fn for_links(metadata: &Metadata, topic: &str) -> Option<DescribeConfigsResourceResult> {
+    let lost = metadata.topics.get(topic)?.lost_positions.as_ref()?;
+    Some(
+        config(LostPositions::SETTING, ValueType::String, lost.to_string().into(), SOURCE_DEFAULT).with_read_only(true),
+    )
 }
 
 /// Name, value and source for each place where a topic's setting has a value. The first one is in force, and the last one

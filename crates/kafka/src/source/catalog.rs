@@ -47,7 +47,8 @@ impl Client {
         &self,
         topics: &[String],
     ) -> SourceResult<BTreeMap<String, SourceResult<Vec<SourceSetting>>>> {
-        let keys = Vec::from_iter(stream::topic::effective_settings().map(|(setting, _)| setting.key.into()));
+        let keys = stream::topic::effective_settings().map(|(setting, _)| setting.key);
+        let keys = Vec::from_iter(keys.chain([metadata::LostPositions::SETTING]).map(Into::into));
         let resource =
             DescribeConfigsResource::default().with_resource_type(TOPIC_RESOURCE).with_configuration_keys(Some(keys));
         let resources = topics.iter().map(|name| resource.clone().with_resource_name(name.clone().into())).collect();

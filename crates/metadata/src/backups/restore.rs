@@ -60,6 +60,9 @@ pub enum RestorePart {
         replication_factor: Option<u16>,
         #[n(4)]
         config: Vec<(String, String)>,
+        /// Since cluster version 6.
+        #[n(5)]
+        lost_positions: Option<crate::LostPositions>,
     },
     /// Answered with the volume's id.
     #[n(1)]
@@ -126,7 +129,7 @@ impl Metadata {
     pub(super) fn stage(&mut self, context: Context, part: &RestorePart) -> Applied {
         match part.clone() {
             RestorePart::Topic { name, .. } if self.topics.contains_key(&name) => return taken("topic", &name),
-            RestorePart::Topic { name, topic_id, partitions, replication_factor, config } => {
+            RestorePart::Topic { name, topic_id, partitions, replication_factor, config, lost_positions } => {
                 free_topic_name(&name)?;
                 // As any topic, but without its record and its event.
                 let mut created = self.clone();
@@ -134,7 +137,7 @@ impl Metadata {
                 let topic = created.topics.remove(&name).expect("it was just created");
                 (self.partitions, self.next) = (created.partitions, created.next);
                 self.name_partitions(&topic, &format!("{STAGED}{name}"));
-                self.staged().topics.push(topic);
+                self.staged().topics.push(TopicRecord { lost_positions, ..topic });
             }
             RestorePart::Volume { name, .. } if self.volumes.contains_key(&name) => return taken("volume", &name),
             RestorePart::Volume { name, node, size_mib, owner, replicas } => {

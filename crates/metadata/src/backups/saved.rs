@@ -77,7 +77,6 @@ impl Metadata {
             schemas: self.schemas.clone(),
             conditions: Default::default(),
             setbacks: 0,
-            lost_positions: self.lost_positions.clone(),
             tiers: Arc::new(crate::tiers::Tiers { store: self.tiers.store.clone(), ..Default::default() }),
             predates_balancing: self.predates_balancing,
             // These tables are valid only for these nodes, or only at this moment.
@@ -149,7 +148,6 @@ impl Metadata {
             tiers: _,
             conditions: _,
             setbacks: _,
-            lost_positions: _,
             predates_balancing: _,
             next: _,
             replica_index: _,
@@ -232,7 +230,6 @@ impl Metadata {
             tiers: _,
             conditions: _,
             setbacks: _,
-            lost_positions: _,
             predates_balancing: _,
             next: _,
             replica_index: _,
@@ -290,7 +287,6 @@ impl Metadata {
             tiers,
             conditions: _,
             setbacks: _,
-            lost_positions,
             webhooks,
             links: _,
             attachments,
@@ -359,9 +355,6 @@ impl Metadata {
             self.tiers = tiers;
         }
         self.group_settings.extend(group_settings);
-        if let Some(lost) = lost_positions {
-            self.note_lost_positions(lost.coordinators, lost.at);
-        }
         self.acls = acls;
         self.quotas = quotas;
         self.sso = sso.or(self.sso.take());

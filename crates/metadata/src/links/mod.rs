@@ -212,7 +212,7 @@ impl Metadata {
     }
 
     fn copy_topic(&mut self, context: Context, link: &str, copy: &TopicCopy) -> Applied {
-        let TopicCopy { ref name, source_id, partitions, replication_factor, epoch_base, ref settings } = *copy;
+        let TopicCopy { ref name, source_id, partitions, replication_factor, epoch_base, ref settings, .. } = *copy;
         let had = self.topics.get(name).map_or(0, |topic| topic.partitions.len());
         let knows_births = self.cluster_version >= ClusterVersion::V6;
         if self.links[link].topics.get(name).is_some_and(|it| it.source_id == source_id) {
@@ -245,6 +245,10 @@ impl Metadata {
         }
         for group in &self.topics[name].partitions[had..] {
             self.partitions[group].epoch_base = epoch_base;
+        }
+        if let Some(lost) = copy.lost_positions.clone() {
+            let topic = &mut self.topics[name];
+            topic.lost_positions = Some(lost.and(topic.lost_positions.as_ref()));
         }
         Ok(CommandResult::Done)
     }

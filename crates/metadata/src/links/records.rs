@@ -224,4 +224,7 @@ pub struct TopicCopy {
     /// `None` is the default.
     #[n(5)]
     pub settings: Vec<(String, Option<String>)>,
+    /// Adds to what the topic has. Since cluster version 6.
+    #[n(6)]
+    pub lost_positions: Option<crate::LostPositions>,
 }

@@ -158,6 +158,7 @@ impl Story<'_> {
                 replication_factor: Some(3),
                 epoch_base: 4,
                 settings: vec![setting("retention.ms", "-1")],
+                lost_positions: None,
             })));
         }
         let group = self.state.topics["orders"].partitions[0];

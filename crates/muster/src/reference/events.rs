@@ -63,6 +63,7 @@ fn after_a_link(mut state: Metadata) -> Metadata {
         replication_factor: None,
         epoch_base: 0,
         settings: Vec::new(),
+        lost_positions: None,
     };
     apply(LinkChange::Step(revision, LinkStep::Topic(Box::new(copy))));
     apply(LinkChange::Step(revision, LinkStep::Missed(group, 5, 10)));

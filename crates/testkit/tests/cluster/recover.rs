@@ -249,6 +249,17 @@ fn groups_and_queues_whose_positions_are_lost_skip_no_records() {
         restored.wait_ready(PATIENCE)?;
         let shell = testkit::Shell::new(folder, &restored).with(&format!("KAFKA={}", restored.kafka));
         shell.run("muster backup restore latest --store $PWD/backups")?;
-        shell.says(&format!("echo \"[$({read} {lost} orders)]\""), "[2 3 4 5 ]")
+        shell.says(&format!("echo \"[$({read} {lost} orders)]\""), "[2 3 4 5 ]")?;
+        shell.run("muster backup restore latest --store $PWD/backups --topic orders --as part")?;
+        shell.says(&format!("echo \"[$({read} {lost} part)]\""), "[2 3 4 5 ]")?;
+
+        // A standby takes over before the group has read again. The rule is not for its other topics.
+        shell.run(&format!(
+            "muster topic delete orders --yes; muster topic create own; seq 5 | kcat -b $KAFKA -P -t own
+            muster link create old --from {} --topic orders; muster link promote old",
+            cluster.nodes[0].kafka
+        ))?;
+        shell.says(&format!("echo \"[$({read} {lost} orders)]\""), "[2 3 4 5 ]")?;
+        shell.says(&format!("echo \"[$({read} {lost} own)]\""), "[]")
     });
 }

@@ -48,7 +48,8 @@ impl Backups {
         let Creation { repository, options, progress, .. } = creation;
         let save =
             |writer: Arc<Writer>| async move { progress.unless_cancelled(self.save_checked(&writer, creation)).await };
-        let summary = match repository.write(&self.lock_owner(), options.full, save).await {
+        let version = self.context.metadata().cluster_version;
+        let summary = match repository.write(&self.lock_owner(), version, options.full, save).await {
             Ok(summary) => summary,
             Err(failure) => {
                 // Otherwise what was written stays, and the next backup need not write it again.

@@ -75,7 +75,8 @@ impl Backups {
                 let repository = self.open_for_backups(&access, unencrypted_secrets).await?;
                 // A running backup holds the lock under the plain name.
                 let owner = format!("{}-check", self.lock_owner());
-                match repository.write(&owner, true, async |_| Ok(())).await {
+                let version = self.context.metadata().cluster_version;
+                match repository.write(&owner, version, true, async |_| Ok(())).await {
                     Ok(()) | Err(backup::Error::Locked(_)) => Ok(progress.done(String::new())),
                     Err(error) => Err(error.into()),
                 }

@@ -172,6 +172,7 @@ impl Restore<'_> {
                 partitions: saved.partitions.len() as u32,
                 replication_factor,
                 config,
+                lost_positions: saved.record.lost_positions.clone().filter(|_| !self.options.without_groups),
             };
             self.stage(topic).await.map_err(|it| it.during(&format!("restore topic {}", saved.record.name)))?;
         }

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use auth::acl::{Acl, AclPermission, ResourceType, WILDCARD};
 use auth::limits::ACL_CHANGES_MAX;
 use base::limits::ELASTIC_REPLICATION_FACTOR;
-use metadata::Metadata;
+use base::simulation::{Plant, planted};
 use metadata::links::{LinkStep, TopicCopy};
+use metadata::{LostPositions, Metadata, TopicRecord};
 use stream::mirror::source::{SourceCluster, SourceSetting, SourceTopic};
 use stream::topic;
 
@@ -17,6 +18,8 @@ use crate::Result;
 const EPOCHS_AHEAD: u32 = 1_000_000;
 const EPOCH_BASE_MAX: u32 = 2_000_000_000;
 const TOPICS_PER_REQUEST: usize = 200;
+const NEEDS_UPGRADE: &str = "a recovery of the source has lost positions of groups, which would skip their backlog here; \
+                             upgrade this cluster to cluster version 6";
 
 impl Link {
     /// Returns the obstacles.
@@ -85,9 +88,16 @@ impl Link {
         }
         let replication_factor = here.map_or(state.default_replication_factor(), |topic| topic.replication_factor);
         let replicas = replication_factor.map_or(ELASTIC_REPLICATION_FACTOR, usize::from).min(state.staying().count());
+        let lost = news_of_lost_positions(here, settings)?;
         let settings = changed_settings(&state, name, settings, replicas)?;
-        if settings.is_empty() && here.is_some_and(|topic| topic.partitions.len() >= original.partitions.len()) {
-            return Ok(());
+        let is_whole = here.is_some_and(|topic| topic.partitions.len() >= original.partitions.len());
+        // The records are copied in any case, but only a forced promotion does without the rest.
+        let (lost_positions, outcome) = match lost {
+            Some(_) if state.cluster_version < base::ClusterVersion::V6 => (None, Err(obstacle(NEEDS_UPGRADE))),
+            lost => (lost, Ok(())),
+        };
+        if is_whole && settings.is_empty() && lost_positions.is_none() {
+            return outcome;
         }
         let partitions =
             topic::check_partitions(original.partitions.len() as i64).map_err(|error| obstacle(error.to_string()))?;
@@ -100,8 +110,9 @@ impl Link {
             replication_factor,
             epoch_base,
             settings,
+            lost_positions,
         };
-        self.step(LinkStep::Topic(Box::new(copy))).await
+        self.step(LinkStep::Topic(Box::new(copy))).await.and(outcome)
     }
 
     async fn copy_acls(&self, cluster: &SourceCluster) -> Result<()> {
@@ -167,6 +178,16 @@ fn is_of_moved_application<'a>(
         ResourceType::Topic => covers(acl, own) && !covers(acl, linked) && !stays(&acl.user),
         _ => moved.contains(&acl.user) && !stays(&acl.user),
     }
+}
+
+/// What a source that is a muster says of positions that it has lost, unless the copy knows that already.
+fn news_of_lost_positions(here: Option<&TopicRecord>, settings: &[SourceSetting]) -> Result<Option<LostPositions>> {
+    let setting = settings.iter().find(|it| it.key == LostPositions::SETTING);
+    let Some(setting) = setting.filter(|_| !planted(Plant::LinkForgetsLostPositions)) else { return Ok(None) };
+    let unknown = || obstacle(format!("its {} has an unknown form; upgrade this cluster", setting.key));
+    let known = here.and_then(|topic| topic.lost_positions.as_ref());
+    let lost = LostPositions::parse(&setting.value).ok_or_else(unknown)?.and(known);
+    Ok(Some(lost).filter(|lost| Some(lost) != known))
 }
 
 /// A default of the source's brokers becomes the topic's own setting if the default here differs. Otherwise a shorter retention

@@ -50,6 +50,7 @@ impl Bench {
             replication_factor: None,
             config: settings.map(|(key, value)| (key.into(), value.into())).into(),
             created: Wall(0),
+            lost_positions: None,
         };
         metadata.topics.insert("t".into(), topic);
         let groups = [(ID, replica(1))].into();

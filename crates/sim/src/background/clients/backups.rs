@@ -14,7 +14,7 @@ use ports::{
 use super::{Client, images, volumes, writers};
 use crate::background::outside::{LastBackup, Shared};
 use crate::background::twins::{SparseFile, sealed};
-use crate::check::background::backups::{EQUAL, SAVES_THE_REST};
+use crate::check::background::backups::{EQUAL, SAVES_THE_REST, SOUND};
 use crate::check::background::images::KEPT;
 use crate::check::background::{Backups, tables, tiers};
 
@@ -119,8 +119,7 @@ impl Operator {
         {
             self.client.with(|outside| {
                 let is_explained = outside.store.has_rotted && error.code != ErrorCode::Internal;
-                outside
-                    .check("a sound store shows no damage", if is_explained { Ok(()) } else { Err(error.to_string()) });
+                outside.check(SOUND, if is_explained { Ok(()) } else { Err(error.to_string()) });
             });
         }
         outcome
@@ -140,6 +139,7 @@ impl Operator {
         };
         let created = self.call(BackupAction::Create(options)).await?;
         self.client.acted("backups made");
+        self.client.lock().store.deliver_late_deletions();
         Ok(created)
     }
 

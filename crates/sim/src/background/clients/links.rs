@@ -11,7 +11,7 @@ use coordinator::{GroupsReply, GroupsRequest};
 use engine::{Acks, Produce, ReadPartition, Reply, Request};
 use futures::future::join;
 use metadata::links::{LinkChange, LinkPhase};
-use metadata::{Command, CoordinatorKind};
+use metadata::{Command, CoordinatorKind, LostPositions};
 use stream::mirror::MirrorRequest;
 use stream::{BatchHeader, Record};
 
@@ -31,13 +31,14 @@ pub async fn run(client: Client) {
         client.with(|outside| {
             let restarts = outside.source.restarts;
             let logs = vec![Log::default(), Log::default()];
-            outside.source = Kafka { logs, has_members: true, restarts, is_slow: false };
+            outside.source = Kafka { logs, has_members: true, restarts, ..Kafka::default() };
         });
         client
             .reach(|state| state.links.is_empty().then(|| change(LinkChange::Create(Box::default(), String::new()))))
             .await;
         client.with(|outside| outside.awaited.insert(PROGRESS, "the link hangs".into()));
         join(use_source(&client), intrude(&client)).await;
+        let lost = lose_positions(&client);
         let force = client.chance(30);
         if force {
             client.reach(|state| state.links[LINK].phase.copies().then(|| change(LinkChange::Promote { force }))).await;
@@ -58,6 +59,12 @@ pub async fn run(client: Client) {
                     .map(|it| format!("{it:?}"))
             })
             .await;
+        if let Some(lost) = lost.filter(|_| !force) {
+            let state = client.state();
+            let is_known =
+                partitions(&client).first().is_some_and(|it| state.may_have_lost_position("lost", *it, lost.at));
+            require(&client, POSITIONS, is_known, "a group that the source has lost would skip its backlog".into());
+        }
         let groups = partitions(&client);
         let counts = client.with(|outside| (groups.len(), outside.source.logs.len()));
         require(&client, SAME_OFFSETS, force || counts.0 == counts.1, format!("the partition counts are {counts:?}"));
@@ -74,6 +81,15 @@ pub async fn run(client: Client) {
             .await;
     }
     client.with(|outside| outside.awaited.remove(PROGRESS));
+}
+
+/// Now and then the source is a muster that is recovered just before the promotion.
+fn lose_positions(client: &Client) -> Option<LostPositions> {
+    let coordinators = (0..base::limits::COORDINATOR_PARTITIONS).collect();
+    let is_recovered = client.state().cluster_version >= base::ClusterVersion::V6 && client.chance(30);
+    let lost = is_recovered.then_some(LostPositions { at: base::Wall(1), partitions: 2, coordinators });
+    client.with(|outside| outside.source.lost_positions.clone_from(&lost));
+    lost
 }
 
 fn require(client: &Client, invariant: &'static str, holds: bool, detail: String) {

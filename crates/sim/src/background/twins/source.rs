@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use auth::acl::Acl;
 use base::{TopicId, Wall};
 use bytes::Bytes;
+use metadata::LostPositions;
 use metadata::links::LinkSpec;
 use parking_lot::Mutex;
 use stream::mirror::source::{
@@ -30,6 +31,8 @@ pub struct Kafka {
     pub restarts: u64,
     /// A round over its groups takes longer than a promotion waits.
     pub is_slow: bool,
+    /// It is a muster that a recovery has cost positions.
+    pub lost_positions: Option<LostPositions>,
 }
 
 #[derive(Clone, Default)]
@@ -197,7 +200,13 @@ impl workers::ports::Source for Source {
 
     async fn settings(&self, _: &[String]) -> SourceResult<BTreeMap<String, SourceResult<Vec<SourceSetting>>>> {
         let retention = SourceSetting { key: stream::topic::RETENTION_MS.into(), value: "-1".into(), is_own: false };
-        self.ask(|_| [(TOPIC.into(), Ok(vec![retention]))].into()).await
+        let lost = |it: &LostPositions| SourceSetting {
+            key: LostPositions::SETTING.into(),
+            value: it.to_string(),
+            is_own: false,
+        };
+        let settings = |kafka: &Kafka| kafka.lost_positions.iter().map(lost).chain([retention]).collect();
+        self.ask(|kafka| [(TOPIC.into(), Ok(settings(kafka)))].into()).await
     }
 
     async fn groups(&self) -> Vec<SourceResult<Vec<SourceGroup>>> {

@@ -29,6 +29,8 @@ pub struct StoreFiles {
     pub is_down: bool,
     /// These uploads have failed for their senders, and are still on their way.
     late: Vec<(String, Vec<u8>)>,
+    /// The same for deletions of chunks.
+    late_deletions: Vec<String>,
     /// Somebody has read a part of these objects of tiers.
     seen: Vec<ObjectName>,
 }
@@ -63,6 +65,10 @@ impl StoreFiles {
         std::mem::take(&mut self.late).into_iter().for_each(|(path, data)| self.insert(path, data));
     }
 
+    pub fn deliver_late_deletions(&mut self) {
+        std::mem::take(&mut self.late_deletions).iter().for_each(|path| drop(self.files.remove(path)));
+    }
+
     pub fn names_in(&self, folder: &str) -> Vec<&str> {
         self.files.keys().filter_map(|path| path.strip_prefix(folder)?.strip_prefix('/')).collect()
     }
@@ -90,9 +96,13 @@ impl workers::ports::Stores for Bucket {
     }
 }
 
+fn unanswered(action: &'static str) -> Error {
+    Error::Failed { action, store: NAME.to_owned(), reason: "it does not answer".to_owned() }
+}
+
 impl Bucket {
     async fn request<T>(&self, action: &'static str, effect: impl FnOnce(&mut StoreFiles, i64) -> T) -> Result<T> {
-        let failed = || Error::Failed { action, store: NAME.to_owned(), reason: "it does not answer".to_owned() };
+        let failed = || unanswered(action);
         self.0.pause(0, if self.0.fault("slow requests to the store", 5) { 1_000 } else { 3 }).await;
         if self.0.with(|outside| outside.store.is_down) || self.0.fault("requests to the store lost", 2) {
             return Err(failed());
@@ -143,12 +153,7 @@ impl Backend for Bucket {
         }
         if path.starts_with(backup::TIERS_FOLDER) && self.0.fault("late uploads", 50) {
             self.0.lock().store.late.push((path.to_owned(), bytes));
-            return ready(Err(Error::Failed {
-                action: "write to",
-                store: NAME.to_owned(),
-                reason: "it does not answer".to_owned(),
-            }))
-            .boxed();
+            return ready(Err(unanswered("write to"))).boxed();
         }
         if !self.0.with(|outside| outside.store.is_safe_from_rot) && self.0.fault("chunks rotted", 4) {
             self.rot();
@@ -160,6 +165,11 @@ impl Backend for Bucket {
     }
 
     fn delete<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<()>> {
+        let is_guarded = self.0.with(|outside| outside.state.cluster_version >= base::ClusterVersion::V6);
+        if path.starts_with("chunks/") && is_guarded && self.0.fault("late deletions", 100) {
+            self.0.lock().store.late_deletions.push(path.to_owned());
+            return ready(Err(unanswered("delete from"))).boxed();
+        }
         self.request("delete from", move |store, _| drop(store.files.remove(path))).boxed()
     }
 

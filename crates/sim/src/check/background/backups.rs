@@ -12,6 +12,7 @@ use super::volumes::Moment;
 use crate::applications::batches::{self, Content};
 
 pub const EQUAL: &str = "a restore equals what was committed when its backup began";
+pub const SOUND: &str = "a sound store shows no damage";
 pub const SAVES_THE_REST: &str = "a backup saves everything that it can read";
 
 #[derive(Default)]

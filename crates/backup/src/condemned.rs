@@ -1,0 +1,59 @@
+//! Names of chunks that a deletion may still hit. A lock cannot stop a request that has timed out, or that a suspended host sends
+//! when it wakes. So each deletion is announced first, and a backup gives the same data another name.
+//!
+//! An announcement is an empty file, which a full store still takes. It stays for good unless all its deletions are confirmed.
+
+use std::collections::BTreeSet;
+
+use crate::lock::Lock;
+use crate::store::CONDEMNED;
+use crate::{ChunkId, Result, Store};
+
+/// The name of an announcement has room for so many chunks.
+pub(crate) const CHUNKS_PER_ANNOUNCEMENT: usize = 8;
+
+/// The announcements in a store. Each is named `OWNER.ATTEMPT.PREFIX-PREFIX...`.
+#[derive(Default)]
+pub(crate) struct Condemned {
+    prefixes: BTreeSet<u64>,
+    owners: Vec<String>,
+}
+
+impl Condemned {
+    pub fn contains(&self, id: ChunkId) -> bool {
+        self.prefixes.contains(&prefix(id))
+    }
+
+    /// A number that the announcements of this owner do not have yet, so that a new attempt withdraws none of them.
+    pub fn next_attempt(&self, owner: &str) -> usize {
+        self.owners.iter().filter(|it| *it == owner).count()
+    }
+}
+
+fn prefix(id: ChunkId) -> u64 {
+    u64::from_be_bytes(*id.0.first_chunk().expect("a name has 32 bytes"))
+}
+
+impl Store {
+    pub(crate) async fn condemned(&self) -> Result<Condemned> {
+        let mut condemned = Condemned::default();
+        for entry in self.list(CONDEMNED).await? {
+            let [prefixes, _attempt, owner] = entry.name.rsplitn(3, '.').collect::<Vec<_>>()[..] else { continue };
+            condemned.prefixes.extend(prefixes.split('-').filter_map(|hex| u64::from_str_radix(hex, 16).ok()));
+            condemned.owners.push(owner.to_owned());
+        }
+        Ok(condemned)
+    }
+
+    /// Whoever breaks the lock after the look at it finds the announcement.
+    pub(crate) async fn delete_chunks(&self, owner: &str, attempt: usize, chunks: &[ChunkId]) -> Result<()> {
+        let prefixes = Vec::from_iter(chunks.iter().map(|id| format!("{:016x}", prefix(*id))));
+        let announcement = format!("{CONDEMNED}/{owner}.{attempt}.{}", prefixes.join("-"));
+        self.put(&announcement, Vec::new()).await?;
+        self.ensure_locked(owner, Lock::Deleting).await?;
+        for id in chunks {
+            self.delete(&id.path()).await?;
+        }
+        self.delete(&announcement).await
+    }
+}
