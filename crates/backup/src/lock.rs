@@ -30,6 +30,12 @@ impl Lock {
     }
 }
 
+/// This file says that somebody has taken the lock for expired, because a renewal that was under way brings the lock itself back.
+/// Its name has no dot, so it is no lock.
+fn broken(owner: &str, kind: &str) -> String {
+    format!("{LOCKS}/{owner}-{kind}-broken")
+}
+
 impl Store {
     /// Does `work` under a lock. An `owner` does one thing at a time, so what it left behind does not hold it up.
     pub(crate) async fn locked<T, E: From<Error>>(
@@ -39,6 +45,7 @@ impl Store {
         work: impl Future<Output = std::result::Result<T, E>>,
     ) -> std::result::Result<T, E> {
         let path = lock.path(owner);
+        self.delete(&broken(owner, lock.as_str())).await?;
         self.put(&path, Vec::new()).await?;
         let work = async {
             self.check_others(owner, &path, lock).await?;
@@ -62,7 +69,9 @@ impl Store {
     /// Comes before each step that needs the lock. No timer counts the time for which a host was suspended, but whoever has
     /// taken the lock for expired has removed it.
     pub(crate) async fn ensure_locked(&self, owner: &str, lock: Lock) -> Result<()> {
-        self.get(&lock.path(owner)).await?.map(drop).ok_or(Error::LockLapsed)
+        let is_held =
+            self.get(&lock.path(owner)).await?.is_some() && self.get(&broken(owner, lock.as_str())).await?.is_none();
+        if is_held { Ok(()) } else { Err(Error::LockLapsed) }
     }
 
     /// Renews a lock until that fails, or is so late that others may take the lock for expired.
@@ -92,13 +101,14 @@ impl Store {
             let Some((holder, kind)) = entry.name.rsplit_once('.') else { continue };
             let expired = i128::from(now.saturating_sub(entry.modified_ms)) > STORE_LOCK_LIFETIME.as_millis() as i128;
             if expired {
+                self.mark(&broken(holder, kind)).await?;
                 self.delete(&entry.path).await?;
             } else if kind == other && holder != owner {
                 return Err(Error::Locked(other));
             }
         }
         // Without another owner's lock, nothing that is older than ours is still being written.
-        let alone = locks.iter().all(|entry| entry.name.rsplit_once('.').is_some_and(|(holder, _)| holder == owner));
+        let alone = locks.iter().filter_map(|entry| entry.name.rsplit_once('.')).all(|(holder, _)| holder == owner);
         let margin_ms = if alone { 0 } else { STORE_LOCK_LIFETIME.as_millis() as i64 };
         self.remove_unfinished(now.saturating_sub(margin_ms)).await;
         Ok(())

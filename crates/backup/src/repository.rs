@@ -98,7 +98,12 @@ impl Repository {
     pub async fn open_or_create(store: Store, passphrase: Option<&str>) -> Result<Repository> {
         match Repository::open(store.clone(), passphrase).await {
             Err(Error::NoStore(_)) => {}
-            opened => return opened,
+            Err(error) => return Err(error),
+            Ok(opened) => {
+                // A store of an earlier release lacks a folder, for which there may be no room once it is needed.
+                let _ = store.make_private().await;
+                return Ok(opened);
+            }
         }
         if passphrase.is_some_and(|passphrase| passphrase.len() < PASSPHRASE_BYTES_MIN) {
             return Err(Error::Invalid(format!("a passphrase has at least {PASSPHRASE_BYTES_MIN} characters")));

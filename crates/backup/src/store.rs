@@ -144,6 +144,14 @@ impl Store {
         self.backend.put(path, bytes).await
     }
 
+    /// Writes an empty file if the store takes one. A store that does not must still be able to free space.
+    pub(crate) async fn mark(&self, path: &str) -> Result<()> {
+        match self.put(path, Vec::new()).await {
+            Err(Error::Full(_)) => Ok(()),
+            outcome => outcome,
+        }
+    }
+
     pub(crate) async fn delete(&self, path: &str) -> Result<()> {
         self.backend.delete(path).await
     }

@@ -205,6 +205,22 @@ async fn a_writer_whose_lock_was_taken_for_expired_finishes_no_backup() {
 }
 
 #[tokio::test]
+async fn a_renewal_that_arrives_late_does_not_mend_a_broken_lock() {
+    let folder = tempfile::tempdir().unwrap();
+    let repository = Repository::open_or_create(store(folder.path()).await, None).await.unwrap();
+    let suspended = async |writer: std::sync::Arc<Writer>| {
+        let lock = folder.path().join("locks/me.writing");
+        let long_ago = std::time::SystemTime::now() - 2 * limits::STORE_LOCK_LIFETIME;
+        std::fs::File::open(&lock).unwrap().set_modified(long_ago).unwrap();
+        repository.collect("other").await.unwrap();
+        std::fs::write(lock, "").unwrap();
+        writer.finish(summary(1), Vec::new()).await
+    };
+    assert_eq!(repository.write("me", VERSION, false, suspended).await, Err(Error::LockLapsed));
+    write(&repository, 2, &["the next job is not held up"]).await;
+}
+
+#[tokio::test]
 async fn a_deletion_that_arrives_late_damages_no_backup() {
     let folder = tempfile::tempdir().unwrap();
     let repository = Repository::open_or_create(store(folder.path()).await, Some(PASSPHRASE)).await.unwrap();

@@ -8,7 +8,7 @@ use base::{GroupId, NodeId, Wall};
 use itertools::Itertools;
 use minicbor::{Decode, Encode};
 
-use crate::{CoordinatorKind, Metadata};
+use crate::{CoordinatorKind, Metadata, TopicRecord};
 
 /// Says which groups may have lost their positions in a topic, and when. Restores and links copy it with the topic.
 /// Since cluster version 6.
@@ -79,20 +79,35 @@ impl Metadata {
     /// Whether a consumer group that has no position in `partition` may have had one. That ends when it would have expired.
     #[must_use]
     pub fn may_have_lost_position(&self, group: &str, partition: GroupId, now: Wall) -> bool {
-        self.loss_of(group, partition).is_some_and(|lost| now < lost.at.plus(self.offsets_retention()))
+        // The positions that a link has copied do not expire, so neither does the doubt of that time.
+        let seen_at = |topic: &TopicRecord| if self.link_of(&topic.name).is_some() { topic.created } else { now };
+        self.topic_with_loss(group, partition).is_some_and(|topic| self.has_recent_loss(topic, seen_at(topic)))
+    }
+
+    /// The mark for a copy of `topic` that was made at `copied_at`, and is used from `now` on. The time in between does not count.
+    #[must_use]
+    pub fn lost_positions_of_copy(&self, topic: &TopicRecord, copied_at: Wall, now: Wall) -> Option<LostPositions> {
+        let lost = topic.lost_positions.clone()?;
+        Some(if self.has_recent_loss(topic, copied_at) { LostPositions { at: now, ..lost } } else { lost })
+    }
+
+    fn has_recent_loss(&self, topic: &TopicRecord, at: Wall) -> bool {
+        topic.lost_positions.as_ref().is_some_and(|lost| at < lost.at.plus(self.offsets_retention()))
     }
 
     /// The same for a queue. Its positions never expire, so only a setting of where it begins ends the doubt.
     #[must_use]
     pub fn queue_may_have_lost_position(&self, group: &str, partition: GroupId, now: Wall) -> bool {
         let has_start = || self.group_settings.get(group).is_some_and(|it| it.contains_key("share.auto.offset.reset"));
-        self.loss_of(group, partition).is_some() && (!has_start() || self.may_have_lost_position(group, partition, now))
+        self.topic_with_loss(group, partition).is_some()
+            && (!has_start() || self.may_have_lost_position(group, partition, now))
     }
 
-    fn loss_of(&self, group: &str, partition: GroupId) -> Option<&LostPositions> {
+    fn topic_with_loss(&self, group: &str, partition: GroupId) -> Option<&TopicRecord> {
         let partition = self.partitions.get(&partition)?;
-        let lost = self.topics.get(&partition.topic)?.lost_positions.as_ref()?;
+        let topic = self.topics.get(&partition.topic)?;
+        let lost = topic.lost_positions.as_ref()?;
         let coordinator = self.coordinator_number(CoordinatorKind::ConsumerGroups, group) as u32;
-        (partition.partition < lost.partitions && lost.coordinators.contains(&coordinator)).then_some(lost)
+        (partition.partition < lost.partitions && lost.coordinators.contains(&coordinator)).then_some(topic)
     }
 }

@@ -165,6 +165,10 @@ fn groups_of_a_lost_coordinator_may_have_had_positions_until_those_would_have_ex
     assert!(after.queue_may_have_lost_position("a", partition, late));
     after.group_settings.insert("a".into(), [("share.auto.offset.reset".into(), "latest".into())].into());
     assert_eq!([Wall(10), late].map(|now| after.queue_may_have_lost_position("a", partition, now)), [true, false]);
+    // The time that a topic spends in a backup does not count, but a doubt that had ended does not come back.
+    let much_later = late.plus(after.offsets_retention());
+    let restored = |saved_at| after.lost_positions_of_copy(&after.topics["a"], saved_at, much_later).unwrap().at;
+    assert_eq!([Wall(10), late].map(restored), [much_later, Wall(9)]);
     // Links read this text, also those of other releases.
     let lost = after.topics["a"].lost_positions.clone().unwrap();
     assert_eq!(metadata::LostPositions::parse(&lost.to_string()), Some(lost));

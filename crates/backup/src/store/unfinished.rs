@@ -5,7 +5,7 @@ use std::fs::DirEntry;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use super::{BACKUPS, CHUNKS, LOCKS};
+use super::{BACKUPS, CHUNKS, CONDEMNED, LOCKS};
 use crate::limits::STORE_REQUEST_TIMEOUT;
 
 /// Removes those that were last changed before `before_ms`. A file that cannot be removed only takes space, and the next call
@@ -15,7 +15,8 @@ pub(super) async fn remove(root: PathBuf, before_ms: i64) {
     let before = SystemTime::UNIX_EPOCH + Duration::from_millis(before_ms);
     let work = crate::codec::blocking(move || {
         let chunk_folders = entries(&root.join(CHUNKS)).map(|entry| entry.path());
-        let files = chunk_folders.chain([root.join(BACKUPS)]).flat_map(|folder| entries(&folder));
+        let files =
+            chunk_folders.chain([BACKUPS, CONDEMNED].map(|it| root.join(it))).flat_map(|folder| entries(&folder));
         remove_older(files, before);
         // Locks are written without holding one.
         remove_older(entries(&root.join(LOCKS)), before - STORE_REQUEST_TIMEOUT);

@@ -190,6 +190,10 @@ impl Metadata {
                 self.begin_promoting(context, name);
             }
             LinkStep::Promoted if link.phase == LinkPhase::Promoting => {
+                for topic in Vec::from_iter(link.topics.keys().filter_map(|name| self.topics.get(name)).cloned()) {
+                    let lost = self.lost_positions_of_copy(&topic, topic.created, context.now);
+                    self.topics[&topic.name].lost_positions = lost;
+                }
                 let link = &mut self.links[name];
                 link.phase = LinkPhase::Promoted;
                 link.topics.clear();

@@ -166,13 +166,15 @@ impl Restore<'_> {
             // Throttles name nodes of the old cluster.
             config.retain(|(key, _)| !is_throttle(key));
             let replication_factor = self.fit_to_nodes(name, saved.record.replication_factor, &mut config);
+            let (saved_at, now) = (base::Wall(self.summary.created_ms), self.backups.context.now().wall);
+            let lost = self.saved.lost_positions_of_copy(&saved.record, saved_at, now);
             let topic = RestorePart::Topic {
                 name: name.clone(),
                 topic_id,
                 partitions: saved.partitions.len() as u32,
                 replication_factor,
                 config,
-                lost_positions: saved.record.lost_positions.clone().filter(|_| !self.options.without_groups),
+                lost_positions: lost.filter(|_| !self.options.without_groups),
             };
             self.stage(topic).await.map_err(|it| it.during(&format!("restore topic {}", saved.record.name)))?;
         }

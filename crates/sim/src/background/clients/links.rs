@@ -38,7 +38,7 @@ pub async fn run(client: Client) {
             .await;
         client.with(|outside| outside.awaited.insert(PROGRESS, "the link hangs".into()));
         join(use_source(&client), intrude(&client)).await;
-        let lost = lose_positions(&client);
+        let has_lost_positions = lose_positions(&client);
         let force = client.chance(30);
         if force {
             client.reach(|state| state.links[LINK].phase.copies().then(|| change(LinkChange::Promote { force }))).await;
@@ -59,10 +59,15 @@ pub async fn run(client: Client) {
                     .map(|it| format!("{it:?}"))
             })
             .await;
-        if let Some(lost) = lost.filter(|_| !force) {
+        if has_lost_positions && !force {
+            // The doubt would have ended by then, if the time before the promotion counted.
             let state = client.state();
-            let is_known =
-                partitions(&client).first().is_some_and(|it| state.may_have_lost_position("lost", *it, lost.at));
+            let later =
+                client.with(|outside| Some(outside.source.lost_positions.as_ref()?.at.plus(state.offsets_retention())));
+            let is_known = partitions(&client)
+                .first()
+                .zip(later)
+                .is_some_and(|(it, later)| state.may_have_lost_position("lost", *it, later));
             require(&client, POSITIONS, is_known, "a group that the source has lost would skip its backlog".into());
         }
         let groups = partitions(&client);
@@ -83,13 +88,15 @@ pub async fn run(client: Client) {
     client.with(|outside| outside.awaited.remove(PROGRESS));
 }
 
-/// Now and then the source is a muster that is recovered just before the promotion.
-fn lose_positions(client: &Client) -> Option<LostPositions> {
+/// Now and then the source is a muster that has been recovered, which the link learns just before the promotion.
+fn lose_positions(client: &Client) -> bool {
+    let state = client.state();
+    let topic =
+        state.topics.get(TOPIC).filter(|_| state.cluster_version >= base::ClusterVersion::V6 && client.chance(30));
     let coordinators = (0..base::limits::COORDINATOR_PARTITIONS).collect();
-    let is_recovered = client.state().cluster_version >= base::ClusterVersion::V6 && client.chance(30);
-    let lost = is_recovered.then_some(LostPositions { at: base::Wall(1), partitions: 2, coordinators });
-    client.with(|outside| outside.source.lost_positions.clone_from(&lost));
-    lost
+    let lost = topic.map(|topic| LostPositions { at: topic.created, partitions: 2, coordinators });
+    client.with(|outside| outside.source.lost_positions = lost);
+    topic.is_some()
 }
 
 fn require(client: &Client, invariant: &'static str, holds: bool, detail: String) {

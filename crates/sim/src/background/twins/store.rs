@@ -31,6 +31,8 @@ pub struct StoreFiles {
     late: Vec<(String, Vec<u8>)>,
     /// The same for deletions of chunks.
     late_deletions: Vec<String>,
+    /// The store was too full for an announcement, so that nothing guards against those.
+    has_refused_announcement: bool,
     /// Somebody has read a part of these objects of tiers.
     seen: Vec<ObjectName>,
 }
@@ -149,6 +151,7 @@ impl Backend for Bucket {
 
     fn put<'a>(&'a self, path: &'a str, bytes: Vec<u8>) -> BoxFuture<'a, Result<()>> {
         if self.0.fault("writes to a full store", 2) {
+            self.0.lock().store.has_refused_announcement |= path.starts_with("condemned/");
             return ready(Err(Error::Full(NAME.to_owned()))).boxed();
         }
         if path.starts_with(backup::TIERS_FOLDER) && self.0.fault("late uploads", 50) {
@@ -165,7 +168,9 @@ impl Backend for Bucket {
     }
 
     fn delete<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<()>> {
-        let is_guarded = self.0.with(|outside| outside.state.cluster_version >= base::ClusterVersion::V6);
+        let is_guarded = self.0.with(|outside| {
+            outside.state.cluster_version >= base::ClusterVersion::V6 && !outside.store.has_refused_announcement
+        });
         if path.starts_with("chunks/") && is_guarded && self.0.fault("late deletions", 100) {
             self.0.lock().store.late_deletions.push(path.to_owned());
             return ready(Err(unanswered("delete from"))).boxed();
