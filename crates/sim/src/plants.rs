@@ -57,7 +57,8 @@ impl Hunt {
 
 /// Mistakes in the product's code that are hard to find: most show only after more than 100 seeds, some after
 /// fewer as long as runs are drawn as they are.
-const RARE: [Plant; 17] = [
+const RARE: [Plant; 18] = [
+    Plant::BackupUsesCondemnedChunks,
     Plant::DamagedReadPassed,
     Plant::OnceForgotten,
     Plant::OldCheckpointRemovedEarly,

@@ -168,8 +168,24 @@ impl Operator {
                 self.restore_replicated(name).await
             }
             (4..7, name) => self.restore_volume(name).await,
+            (7, _) => self.start_afresh().await,
             (_, name) => self.restore_topics(name).await,
         };
+    }
+
+    /// Deletes all backups, so that the next one needs the chunks that were just being deleted.
+    async fn start_afresh(&self) -> Result<(), RequestError> {
+        let names =
+            || self.client.with(|it| Vec::from_iter(it.store.names_in("backups").into_iter().map(str::to_owned)));
+        for name in names() {
+            self.call(BackupAction::Delete(name)).await?;
+        }
+        let name = self.create(false).await?.backup.unwrap_or_default().name;
+        let verified = self.call(BackupAction::Verify(Some(name.clone()))).await;
+        if let Some(error) = verified.err().filter(|it| it.code == ErrorCode::Corrupt && names().contains(&name)) {
+            self.client.with(|it| it.check(SOUND, if it.store.has_rotted { Ok(()) } else { Err(error.to_string()) }));
+        }
+        Ok(())
     }
 
     async fn last_round(&mut self) -> Result<(), RequestError> {
