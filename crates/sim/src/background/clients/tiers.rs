@@ -237,7 +237,10 @@ async fn lose_objects(client: &Client, group: GroupId, folder: &str) {
 async fn meet_the_original(client: &Client, group: GroupId, folder: &str) {
     let paths = client.with(|outside| {
         let list = outside.tiered.entry(group).or_default().list.clone();
+        // The copy was taken after all revivals of the partition.
+        let recovery = outside.state.partitions[&group].revivals().into();
         let object = |later| ObjectName {
+            recovery,
             base: list.start,
             next: list.end(),
             revision: list.revision + later,
