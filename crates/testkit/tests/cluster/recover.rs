@@ -230,6 +230,7 @@ fn groups_and_queues_whose_positions_are_lost_skip_no_records() {
 
         let listed = shell.run("muster group list")?;
         let (kept, lost): (Vec<_>, Vec<_>) = names("group").into_iter().partition(|name| listed.contains(name));
+        let unread = lost.get(1).with_context(|| format!("fewer than two are lost: {listed}"))?;
         let (kept, lost) = kept.first().zip(lost.first()).with_context(|| format!("all or none are left: {listed}"))?;
         let read = "kcat -b $KAFKA -q -e -X auto.offset.reset=latest -X enable.auto.commit=false -f '%s ' -G";
         shell.says(&format!("echo \"[$({read} {kept} orders)]\""), "[4 5 ]")?;
@@ -253,13 +254,13 @@ fn groups_and_queues_whose_positions_are_lost_skip_no_records() {
         shell.run("muster backup restore latest --store $PWD/backups --topic orders --as part")?;
         shell.says(&format!("echo \"[$({read} {lost} part)]\""), "[2 3 4 5 ]")?;
 
-        // A standby takes over before the group has read again. The rule is not for its other topics.
+        // A standby takes over before another group has read again. The rule is not for its other topics.
         shell.run(&format!(
-            "muster topic delete orders --yes; muster topic create own; seq 5 | kcat -b $KAFKA -P -t own
+            "muster topic delete orders; muster topic create own; seq 5 | kcat -b $KAFKA -P -t own
             muster link create old --from {} --topic orders; muster link promote old",
             cluster.nodes[0].kafka
         ))?;
-        shell.says(&format!("echo \"[$({read} {lost} orders)]\""), "[2 3 4 5 ]")?;
-        shell.says(&format!("echo \"[$({read} {lost} own)]\""), "[]")
+        shell.says(&format!("echo \"[$({read} {unread} orders)]\""), "[2 3 4 5 ]")?;
+        shell.says(&format!("echo \"[$({read} {unread} own)]\""), "[]")
     });
 }
