@@ -10,35 +10,35 @@ const RUNS_MAX: usize = 100;
 /// Each search begins at a seed that has shown the mistake before.
 const FAULTS_OF_0_4: [(Plant, u64); 31] = [
     (Plant::AilingReplicaKept, 7),
-    (Plant::BackupEndsAtLostObject, 159),
+    (Plant::BackupEndsAtLostObject, 190),
     (Plant::ClustersShareProducerIds, 2),
     (Plant::CopyIgnoresRoom, 7),
-    (Plant::DrainTakesSilenceAsFinal, 9413),
+    (Plant::DrainTakesSilenceAsFinal, 13213),
     (Plant::FailedReplicaRetiredUnseen, 7),
     (Plant::FullMajorityDropsWrites, 16),
     (Plant::LinkDropsShareGroups, 2),
-    (Plant::LinkIgnoresRefusedPositions, 19),
-    (Plant::LinkMissesNewPartition, 19),
-    (Plant::LinkTrustsCompactedEnd, 87),
-    (Plant::LinkTrustsEqualEpoch, 42),
-    (Plant::LostMajorityNeverRevived, 125),
+    (Plant::LinkIgnoresRefusedPositions, 42),
+    (Plant::LinkMissesNewPartition, 42),
+    (Plant::LinkTrustsCompactedEnd, 103),
+    (Plant::LinkTrustsEqualEpoch, 55),
+    (Plant::LostMajorityNeverRevived, 154),
     (Plant::MissingIndexNotRebuilt, 33),
     (Plant::OutdatedImageOpened, 682),
-    (Plant::PlacementIgnoresConditions, 7),
-    (Plant::PlannersIgnoreStore, 718),
-    (Plant::ReplacedRunsUnnamed, 169),
+    (Plant::PlacementIgnoresConditions, 11),
+    (Plant::PlannersIgnoreStore, 904),
+    (Plant::ReplacedRunsUnnamed, 219),
     (Plant::ReplicasLeaveBeforeGuests, 7),
     (Plant::ReserveNeverLent, 7),
-    (Plant::ShareMissesInSilence, 311),
+    (Plant::ShareMissesInSilence, 573),
     (Plant::SnapshotPlacedApart, 7),
     (Plant::SpareRetiredUnseen, 16),
     (Plant::StalledGuestMoved, 7),
     (Plant::SurvivorWaitsForRemoved, 137),
-    (Plant::TierCopyForgottenWithTopic, 9),
-    (Plant::TierForgetsIdFile, 36),
-    (Plant::TierOffloadsAltered, 23),
-    (Plant::TierOffloadsUnseen, 13),
-    (Plant::TierTakesNewerForOrphans, 36),
+    (Plant::TierCopyForgottenWithTopic, 17),
+    (Plant::TierForgetsIdFile, 53),
+    (Plant::TierOffloadsAltered, 30),
+    (Plant::TierOffloadsUnseen, 23),
+    (Plant::TierTakesNewerForOrphans, 47),
     (Plant::UnusedStoreKept, 1),
 ];
 
@@ -69,6 +69,7 @@ fn a_few_seeds_break_no_invariant() {
 #[test]
 #[ignore = "part of the sim suite"]
 fn each_planted_fault_of_0_4_is_found() {
+    let mut hidden = Vec::new();
     for (plant, first) in FAULTS_OF_0_4 {
         let mistake = Mistake::Code(plant);
         let usual = SimConfig::with_mistake(mistake, 1);
@@ -76,9 +77,13 @@ fn each_planted_fault_of_0_4_is_found() {
         let mut outcomes = suitable.take(RUNS_MAX).map(|cfg| run(&SimConfig { plant: Some(mistake), ..cfg }));
         let is_own = |violation: &Violation| own_checker(mistake).is_none_or(|own| own == violation.invariant);
         let found = outcomes.find_map(|outcome| Some((outcome.seed, outcome.violation.filter(is_own)?)));
-        let (seed, violation) = found.unwrap_or_else(|| panic!("{RUNS_MAX} seeds do not show {mistake}"));
+        let Some((seed, violation)) = found else {
+            hidden.push(mistake.name());
+            continue;
+        };
         println!("{mistake}: seed {seed}: {}", violation.invariant);
         let real = run(&SimConfig::of_swarm(seed)).violation;
         assert!(real.is_none(), "seed {seed} fails without {mistake} too: {real:?}");
     }
+    assert!(hidden.is_empty(), "{RUNS_MAX} seeds do not show {hidden:?}");
 }

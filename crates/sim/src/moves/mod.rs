@@ -44,6 +44,8 @@ pub struct Moves {
     trap: Option<Trap>,
     /// When the present strike ends.
     until: Nanos,
+    /// The leader of two nodes is drained at this time, while the other restarts.
+    drain_at: Option<Nanos>,
     /// The move that has lost only its target, and since when it is aborted.
     spared: Option<(Migration, Option<Nanos>)>,
     /// Since when each open move is waited for.

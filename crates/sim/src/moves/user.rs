@@ -5,7 +5,7 @@ use compute::{Disks, Policy, Restart, VmDesired, VmOptions, VmPhase, VmRecord, V
 use metadata::{Command, Metadata, MoveChange, OnceKey};
 
 use crate::node::Order;
-use crate::schedule::Shot;
+use crate::schedule::{End, Shot};
 use crate::time::ms;
 use crate::world::World;
 
@@ -51,6 +51,7 @@ impl World {
         let is_over = self.finale.began.is_some();
         if !is_over {
             self.drain_beside_an_absent_target();
+            self.restart_the_only_target(state);
         }
         for kind in KINDS {
             let command = if self.is_doomed(kind, state) {
@@ -69,9 +70,30 @@ impl World {
 
     fn drain_beside_an_absent_target(&mut self) {
         let is_absent = self.nodes.len() == 2 && self.nodes.iter().any(|it| it.core.is_none() && !it.retired);
-        if let Some(node) = self.meta_leader().filter(|_| is_absent && self.random.chance(30_000)) {
+        let now = self.queue.now;
+        let is_due = self.moves.drain_at.take_if(|at| *at <= now).is_some();
+        let may_drain = is_absent && self.moves.drain_at.is_none();
+        if let Some(node) = self.meta_leader().filter(|_| may_drain && (is_due || self.random.chance(30_000))) {
             self.moves.spared = None;
             self.suffer(Shot::Drain { node, lasts: ms(2_000) });
+        }
+    }
+
+    /// Of two nodes, one restarts, and the other is drained meanwhile. Strikes at moves rarely last long enough for that.
+    fn restart_the_only_target(&mut self, state: &Metadata) {
+        let lasts = ms(4_000);
+        let is_quiet =
+            self.nodes.len() == 2 && self.is_calm() && self.nodes.iter().all(|it| it.runs() && it.order.is_none());
+        let has_time = self.queue.now >= self.moves.until && self.queue.now + lasts < ms(self.cfg.seconds * 1_000);
+        let Some(node) = self.meta_leader().filter(|_| is_quiet && has_time) else { return };
+        let is_there = |vm: &VmRecord| vm.phase == VmPhase::Running && vm.is_on(self.nodes[node].id());
+        let has_guest = KINDS.iter().filter(|it| it.fails_over).filter_map(|it| state.vm(it.name)).any(is_there);
+        if has_guest && self.random.chance(30_000) {
+            // The cluster has noticed the silence by then.
+            self.moves.drain_at = Some(self.queue.now + ms(2_000));
+            self.moves.spared = None;
+            self.moves.until = self.queue.now + lasts;
+            self.crash(1 - node, End { killed: true, back_in: lasts, again: 0 });
         }
     }
 

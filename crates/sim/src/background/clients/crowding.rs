@@ -360,7 +360,8 @@ impl Operator<'_> {
         // All nodes learn of it.
         client.pause(500, 500).await;
         let host = host(&client.state());
-        let holders = record(&client.state(), group).nodes();
+        let before = record(&client.state(), group);
+        let holders = before.nodes();
         let stop = |node: NodeId| async move {
             client.pause(0, 1_000).await;
             let (process, outside) = (client.lock().processes[&node].clone(), client.0.clone());
@@ -371,8 +372,9 @@ impl Operator<'_> {
             (node, client.lock().now)
         };
         let ends = BTreeMap::from_iter(join_all(self.nodes.iter().copied().map(stop)).await);
-        // The processes stay, so a replica may have moved away from one during its shutdown.
-        let later = record(&client.state(), group).nodes();
+        // The processes stay, so a replica may have moved away from one during its shutdown, and a new one may have come.
+        let has_stayed = |it: &&metadata::ReplicaRecord| before.replicas.iter().any(|old| old.replica == it.replica);
+        let later = Vec::from_iter(record(&client.state(), group).replicas.iter().filter(has_stayed).map(|it| it.node));
         let is_early = |node: &&NodeId| later.contains(node) && host.is_some_and(|it| ends[*node] + SLACK < ends[&it]);
         let verdict = (2 * holders.iter().filter(is_early).count() < holders.len())
             .then_some(())

@@ -100,8 +100,12 @@ async fn lose_the_id_file(client: &Client, group: GroupId) {
     let is_kept = state.tiers.id_file.is_some() && !state.is_store_replaceable();
     let Some(store) = state.tiers.store.clone().filter(|_| is_kept) else { return };
     // The tables keep the words with which an alert was raised, so that of an outage must be gone.
-    let outage = |state: &Metadata| state.alerts.keys().find(|key| key.kind == "tier_failing").cloned();
-    client.eventually(NAMED, |outside| outage(&outside.state).map(|key| format!("{key:?} outlasts its cause"))).await;
+    // A node that has stopped for good keeps its alert.
+    let outage = |outside: &Outside| {
+        let runs = |name: &str| outside.processes.keys().any(|node| outside.state.member_name(*node) == name);
+        outside.state.alerts.keys().find(|key| key.kind == "tier_failing" && runs(&key.subject)).cloned()
+    };
+    client.eventually(NAMED, |outside| outage(outside).map(|key| format!("{key:?} outlasts its cause"))).await;
     client.lock().store.remove(ID_FILE);
     client.acted("id files of stores lost");
     let is_named =
