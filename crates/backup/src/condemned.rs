@@ -9,7 +9,7 @@ use crate::lock::Lock;
 use crate::store::CONDEMNED;
 use crate::{ChunkId, Result, Store};
 
-/// The name of an announcement has room for so many chunks. On eCryptfs, it has at most 143 bytes.
+/// One announcement lists at most this many chunks in its file name, because eCryptfs limits a name to 143 bytes.
 pub(crate) const CHUNKS_PER_ANNOUNCEMENT: usize = 4;
 
 /// The announcements in a store. Each is named `OWNER.ATTEMPT.PREFIX-PREFIX...`.
@@ -46,7 +46,7 @@ impl Store {
         Ok(condemned)
     }
 
-    /// Whoever breaks the lock after the look at it finds the announcement.
+    /// Announces the deletions before it checks the lock. A backup that breaks the lock later is then sure to see them.
     pub(crate) async fn delete_chunks(&self, owner: &str, attempt: u64, chunks: &[ChunkId]) -> Result<()> {
         let prefixes = Vec::from_iter(chunks.iter().map(|id| format!("{:016x}", prefix(*id))));
         let announcement = format!("{CONDEMNED}/{owner}.{attempt}.{}", prefixes.join("-"));

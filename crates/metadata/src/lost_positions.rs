@@ -16,7 +16,7 @@ use crate::{CoordinatorKind, Metadata, TopicRecord};
 pub struct LostPositions {
     #[n(0)]
     pub at: Wall,
-    /// The topic had so many partitions. Nobody had a position in later ones.
+    /// The number of partitions at the time of the recovery. No group had a position in those that were added later.
     #[n(1)]
     pub partitions: u32,
     /// The numbers of the coordinators of consumer groups, also those of earlier recoveries.

@@ -180,7 +180,7 @@ fn is_of_moved_application<'a>(
     }
 }
 
-/// What a source that is a muster says of positions that it has lost, unless the copy knows that already.
+/// Reads the source's mark for lost positions. Returns `None` if it has none, or if the topic here has the same already.
 fn news_of_lost_positions(here: Option<&TopicRecord>, settings: &[SourceSetting]) -> Result<Option<LostPositions>> {
     let setting = settings.iter().find(|it| it.key == LostPositions::SETTING);
     let Some(setting) = setting.filter(|_| !planted(Plant::LinkForgetsLostPositions)) else { return Ok(None) };
