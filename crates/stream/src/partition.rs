@@ -14,7 +14,7 @@ use wire::EntryKind;
 use crate::batch::BatchHeader;
 use crate::leader::{LeaderState, StageError, Staged};
 use crate::pending_retries::PendingRetries;
-use crate::producer::ActiveProducer;
+use crate::producer::{ActiveProducer, Verdict};
 use crate::state::{ApplyError, PartitionSnapshot, PartitionState};
 use crate::tier::Tier;
 use crate::{CommittedBatch, OpenTransaction, TransactionIndex, marker};
@@ -243,6 +243,15 @@ impl Partition {
     pub fn stage_in_place(&self, batches: &mut [Bytes], wall: Wall) -> Result<Vec<Staged>, StageError> {
         let leader = self.leader.as_ref().ok_or(StageError::NotLeading)?;
         leader.stage(&self.state, &self.retries, batches, wall)
+    }
+
+    /// The first and the last offset of the applied batch that a batch with this `header` would repeat.
+    #[must_use]
+    pub fn original_of(&self, header: &BatchHeader) -> Option<(i64, i64)> {
+        match self.state.producers.get(header.producer_id)?.judge(header) {
+            Verdict::Duplicate { base_offset, last_offset } => Some((base_offset, last_offset)),
+            _ => None,
+        }
     }
 
     /// Like [`Partition::stage`], for the batches of [`crate::restored::without_gaps`]. They keep their offsets, so a

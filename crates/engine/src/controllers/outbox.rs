@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::limits::PRODUCER_ID_RESERVED_MAX;
 use base::simulation::{Mark, Plant, mark, mark_if, planted};
-use base::{Millis, Mono};
+use base::{GroupId, Millis, Mono};
 use bytes::Bytes;
+use metadata::limits::OUTBOX_WINDOW;
 use metadata::{Command, EVENTS_TOPIC, Metadata, OutboxEvent, PartitionRecord};
 use stream::{ProducerStamp, Record, encode_batch};
 
@@ -23,14 +24,28 @@ const RETRY: Millis = Millis(200);
 /// The producer id under which this incarnation of the cluster publishes its events. A revived partition may lack some, and would
 /// refuse the next sequence of the same producer for ever.
 pub(crate) fn producer_id(metadata: &Metadata) -> i64 {
+    producer_id_after(metadata, revivals(metadata))
+}
+
+/// The producer ids that `group` had before its revivals, if it is the partition of the events.
+pub(crate) fn former_producer_ids(metadata: &Metadata, group: GroupId) -> Vec<i64> {
+    let revivals = if events_group(metadata) == Some(group) { revivals(metadata) } else { 0 };
+    let current = || producer_id(metadata);
+    (0..revivals).map(|count| producer_id_after(metadata, count)).filter(|id| *id != current()).collect()
+}
+
+fn producer_id_after(metadata: &Metadata, revivals: u32) -> i64 {
     let (first, last) = PRODUCER_IDS.into_inner();
-    let turn = (metadata.cluster_incarnation.0 + u64::from(revivals(metadata))) % last.unsigned_abs();
+    let turn = (metadata.cluster_incarnation.0 + u64::from(revivals)) % last.unsigned_abs();
     first.saturating_add_unsigned(turn)
 }
 
+fn events_group(metadata: &Metadata) -> Option<GroupId> {
+    metadata.topics.get(EVENTS_TOPIC)?.partitions.first().copied()
+}
+
 fn revivals(metadata: &Metadata) -> u32 {
-    let group = metadata.topics.get(EVENTS_TOPIC).and_then(|topic| topic.partitions.first());
-    group.and_then(|group| metadata.partitions.get(group)).map_or(0, PartitionRecord::revivals)
+    events_group(metadata).and_then(|group| metadata.partitions.get(&group)).map_or(0, PartitionRecord::revivals)
 }
 
 /// The leader's progress in publishing the outbox.
@@ -46,7 +61,7 @@ pub(crate) struct Outbox {
     retry_at: Option<Mono>,
     /// All of the above is about this producer id.
     producer: i64,
-    has_published: bool,
+    batches_published: usize,
 }
 
 impl Outbox {
@@ -60,19 +75,19 @@ impl Outbox {
             return Vec::new();
         }
         self.retry_at = None;
-        let Some(group) = metadata.topics.get(EVENTS_TOPIC).and_then(|t| t.partitions.first()).copied() else {
-            return Vec::new();
-        };
+        let Some(group) = events_group(metadata) else { return Vec::new() };
         let mut actions: Vec<_> = self.trim(metadata, view.now.mono).into_iter().collect();
         if self.producer != producer_id(metadata) {
-            // The earlier producer's events leave the outbox first, so that they are not published twice.
+            // The earlier producer's events leave the outbox first.
             if !self.in_flight.is_empty() || self.is_untrimmed(metadata) {
                 return actions;
             }
             *self = Outbox { producer: producer_id(metadata), ..Outbox::default() };
         }
-        // The first batch of a new producer opens its sequence, so nothing may overtake it.
-        let batches_max = if revivals(metadata) > 0 && !self.has_published { 1 } else { usize::MAX };
+        // The first batch of a new producer opens its sequence, so nothing may overtake it. Up to a window of batches before
+        // that one may count as published because the partition has them from a former producer.
+        let may_open = revivals(metadata) > 0 && self.batches_published <= OUTBOX_WINDOW;
+        let batches_max = if may_open { 1 } else { usize::MAX };
         // Counted from what is trimmed in the state, not from what this leader believes: a trim that was refused or
         // lost with this leadership would leave the next leader with events that the partition no longer remembers.
         for events in metadata.outbox_window().take(batches_max) {
@@ -118,7 +133,7 @@ impl Outbox {
             self.retry_at = Some(now.plus(RETRY));
             return None;
         }
-        self.has_published = true;
+        self.batches_published += 1;
         self.done.extend((sequence..).take(count));
         let first = metadata.outbox.range(self.trimmed + 1..).next().map(|(sequence, _)| *sequence)?;
         let mut through = None;

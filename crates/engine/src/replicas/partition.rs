@@ -12,6 +12,7 @@ pub(super) mod pacing;
 pub(super) mod produce;
 mod replica;
 mod retention;
+mod revived_events;
 pub(super) mod spans;
 pub(super) mod state_records;
 mod tier;
