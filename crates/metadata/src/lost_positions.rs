@@ -88,7 +88,9 @@ impl Metadata {
     #[must_use]
     pub fn lost_positions_of_copy(&self, topic: &TopicRecord, copied_at: Wall, now: Wall) -> Option<LostPositions> {
         let lost = topic.lost_positions.clone()?;
-        Some(if self.has_recent_loss(topic, copied_at) { LostPositions { at: now, ..lost } } else { lost })
+        // A clock that is behind must not shorten the doubt.
+        let at = if self.has_recent_loss(topic, copied_at) { lost.at.max(now) } else { lost.at };
+        Some(LostPositions { at, ..lost })
     }
 
     fn has_recent_loss(&self, topic: &TopicRecord, at: Wall) -> bool {

@@ -169,6 +169,8 @@ fn groups_of_a_lost_coordinator_may_have_had_positions_until_those_would_have_ex
     let much_later = late.plus(after.offsets_retention());
     let restored = |saved_at| after.lost_positions_of_copy(&after.topics["a"], saved_at, much_later).unwrap().at;
     assert_eq!([Wall(10), late].map(restored), [much_later, Wall(9)]);
+    let behind = after.lost_positions_of_copy(&after.topics["a"], Wall(10), Wall(3));
+    assert_eq!(behind.unwrap().at, Wall(9), "a clock that is behind shortens the doubt");
     // Links read this text, also those of other releases.
     let lost = after.topics["a"].lost_positions.clone().unwrap();
     assert_eq!(metadata::LostPositions::parse(&lost.to_string()), Some(lost));

@@ -60,10 +60,10 @@ pub async fn run(client: Client) {
             })
             .await;
         if has_lost_positions && !force {
-            // The doubt would have ended by then, if the time before the promotion counted.
+            // The doubt lasts at least as long as at the source. How much longer depends on the clock at the promotion.
             let state = client.state();
-            let later =
-                client.with(|outside| Some(outside.source.lost_positions.as_ref()?.at.plus(state.offsets_retention())));
+            let lasts = base::Millis(state.offsets_retention().0 - 1);
+            let later = client.with(|outside| Some(outside.source.lost_positions.as_ref()?.at.plus(lasts)));
             let is_known = partitions(&client)
                 .first()
                 .zip(later)
