@@ -245,13 +245,15 @@ impl Partition {
         leader.stage(&self.state, &self.retries, batches, wall)
     }
 
-    /// The first and the last offset of the applied batch that a batch with this `header` would repeat.
-    #[must_use]
-    pub fn original_of(&self, header: &BatchHeader) -> Option<(i64, i64)> {
-        match self.state.producers.get(header.producer_id)?.judge(header) {
-            Verdict::Duplicate { base_offset, last_offset } => Some((base_offset, last_offset)),
-            _ => None,
-        }
+    /// Checks that a producer has not written the batch with this `header` under its `former` id. Only applied batches count.
+    ///
+    /// # Errors
+    /// [`StageError::Duplicate`] if it has. The batch is then no longer expected.
+    pub fn check_unwritten_as(&mut self, former: i64, header: &BatchHeader) -> Result<(), StageError> {
+        let verdict = self.state.producers.get(former).map(|past| past.judge(header));
+        let Some(Verdict::Duplicate { base_offset, last_offset }) = verdict else { return Ok(()) };
+        self.retries.settled(header);
+        Err(StageError::Duplicate { base_offset, last_offset })
     }
 
     /// Like [`Partition::stage`], for the batches of [`crate::restored::without_gaps`]. They keep their offsets, so a

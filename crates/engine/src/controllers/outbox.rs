@@ -18,6 +18,8 @@ use crate::{Acks, Produce, Request, Target};
 
 /// The producer ids of the outbox, one per incarnation of the cluster, in turns. No client writes to its topic.
 const PRODUCER_IDS: std::ops::RangeInclusive<i64> = 1..=PRODUCER_ID_RESERVED_MAX;
+/// A revival goes so many ids further, and a recovery one. A recovery whose survivor has missed a revival thus gets an unused id.
+const IDS_PER_REVIVAL: u64 = 31;
 /// The delay after a failed publication, or before a trim that has not shown is proposed again.
 const RETRY: Millis = Millis(200);
 
@@ -27,16 +29,27 @@ pub(crate) fn producer_id(metadata: &Metadata) -> i64 {
     producer_id_after(metadata, revivals(metadata))
 }
 
-/// The producer ids that `group` had before its revivals, if it is the partition of the events.
-pub(crate) fn former_producer_ids(metadata: &Metadata, group: GroupId) -> Vec<i64> {
-    let revivals = if events_group(metadata) == Some(group) { revivals(metadata) } else { 0 };
-    let current = || producer_id(metadata);
-    (0..revivals).map(|count| producer_id_after(metadata, count)).filter(|id| *id != current()).collect()
+/// The outbox's other producer ids in this incarnation of the cluster.
+pub(crate) struct OtherProducers {
+    /// Those from before the revivals of the partition.
+    pub former: Vec<i64>,
+    /// The one after the next revival, which may have happened without this node's knowledge.
+    pub next: i64,
+}
+
+/// `None` unless `group` is the partition of the events.
+pub(crate) fn other_producers(metadata: &Metadata, group: GroupId) -> Option<OtherProducers> {
+    let revivals = (events_group(metadata) == Some(group)).then(|| revivals(metadata))?;
+    let former = (0..revivals).map(|count| producer_id_after(metadata, count));
+    Some(OtherProducers {
+        former: former.filter(|id| *id != producer_id(metadata)).collect(),
+        next: producer_id_after(metadata, revivals.saturating_add(1)),
+    })
 }
 
 fn producer_id_after(metadata: &Metadata, revivals: u32) -> i64 {
     let (first, last) = PRODUCER_IDS.into_inner();
-    let turn = (metadata.cluster_incarnation.0 + u64::from(revivals)) % last.unsigned_abs();
+    let turn = (metadata.cluster_incarnation.0 + u64::from(revivals) * IDS_PER_REVIVAL) % last.unsigned_abs();
     first.saturating_add_unsigned(turn)
 }
 

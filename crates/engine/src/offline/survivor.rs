@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::{GroupId, NodeId, VersionRange};
 use bytes::Bytes;
 use journal::RecoveredGroup;
-use metadata::{CommandEnvelope, EVENTS_TOPIC, Metadata, PartitionRecord};
+use metadata::{CommandEnvelope, Metadata, PartitionRecord};
 use stream::{BatchHeader, Partition};
 use wire::{Entry, EntryKind, Membership, MembershipChange, SnapshotMeta};
 
 use super::OfflineError;
 use super::salvage::UNKNOWN_REPLICA;
 use super::sync_journal::{Journals, SyncJournal};
-use crate::controllers::outbox::producer_id;
+use crate::controllers::outbox::{other_producers, producer_id};
 use crate::errors::EntryError;
 use crate::replicas::{SavedVolume, partition_from};
 
@@ -102,7 +102,6 @@ pub(super) fn read(node: NodeId, journals: &mut Journals<'_>) -> Result<Survivor
     if !metadata.nodes.contains_key(&node) {
         return Err(OfflineError::NoMember(node));
     }
-    let events = metadata.topics.get(EVENTS_TOPIC).and_then(|topic| topic.partitions.first()).copied();
     let mut survivor = Survivor {
         node,
         meta: LogEnd::of(found),
@@ -134,9 +133,10 @@ pub(super) fn read(node: NodeId, journals: &mut Journals<'_>) -> Result<Survivor
             continue;
         }
         let mut published = 0;
-        let outbox = (events == Some(record.group)).then(|| producer_id(&survivor.metadata));
+        let others = other_producers(&survivor.metadata, record.group);
+        let outbox = others.map(|it| [it.former, vec![producer_id(&survivor.metadata)]].concat()).unwrap_or_default();
         let (remains, partition) = read_partition(record, found, journals.of(record.group), |header| {
-            if Some(header.producer_id) == outbox {
+            if outbox.contains(&header.producer_id) {
                 let last = i64::from(header.base_sequence) + i64::from(header.last_offset_delta);
                 published = published.max(u64::try_from(last).unwrap_or(0) + 1);
             }

@@ -12,7 +12,7 @@ use stream::{ActiveProducer, Partition, StageError};
 use wire::{Entry, EntryKind};
 
 use super::Retry;
-use crate::controllers::outbox::former_producer_ids;
+use crate::controllers::outbox::other_producers;
 use crate::errors::{busy, error};
 use crate::limits::LOG_READS_FOR_OTHERS_MAX;
 use crate::origin::Origin;
@@ -66,7 +66,8 @@ impl Replicas {
         let staged = if is_restoring {
             partition.stage_restored(&produce.batches)
         } else {
-            super::revived_events::check(partition, &former_producer_ids(&self.metadata, group), &produce.batches)
+            other_producers(&self.metadata, group)
+                .map_or(Ok(()), |others| super::revived_events::check(partition, &others, &produce.batches))
                 .and_then(|()| partition.stage_in_place(&mut produce.batches, now.wall))
         };
         let staged = match staged {

@@ -4,24 +4,23 @@
 use bytes::Bytes;
 use stream::{BatchHeader, Partition, StageError};
 
-/// Treats a batch that one of the `former` producers has written as a repeat. Their own late batches are refused, because the
-/// current producer writes those too.
-pub(super) fn check(partition: &Partition, former: &[i64], batches: &[Bytes]) -> Result<(), StageError> {
-    let [batch] = batches else { return Ok(()) };
+use crate::controllers::outbox::OtherProducers;
+
+/// Treats a batch that a former producer has written as a repeat. Late batches of former producers are refused, because the
+/// current one writes those too.
+pub(super) fn check(partition: &mut Partition, others: &OtherProducers, batches: &[Bytes]) -> Result<(), StageError> {
     // Only a leader has applied all batches of earlier terms.
-    if former.is_empty() || partition.leading().is_none() {
-        return Ok(());
-    }
+    let ([batch], Some(_)) = (batches, partition.leading()) else { return Ok(()) };
     let header = BatchHeader::read(batch)?;
-    let original = former.iter().find_map(|&producer_id| partition.original_of(&BatchHeader { producer_id, ..header }));
-    match original {
-        Some((base_offset, last_offset)) => Err(StageError::Duplicate { base_offset, last_offset }),
-        None if former.contains(&header.producer_id) => {
-            let BatchHeader { producer_id, producer_epoch: epoch, .. } = header;
-            Err(StageError::StaleProducerEpoch { producer_id, epoch, current: epoch.saturating_add(1) })
-        }
-        None => Ok(()),
+    let BatchHeader { producer_id, producer_epoch: epoch, .. } = header;
+    if producer_id == others.next {
+        return Err(StageError::NotLeading);
     }
+    others.former.iter().try_for_each(|former| partition.check_unwritten_as(*former, &header))?;
+    if others.former.contains(&producer_id) {
+        return Err(StageError::StaleProducerEpoch { producer_id, epoch, current: epoch.saturating_add(1) });
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -46,10 +45,14 @@ mod tests {
             partition.staged(&staged);
             partition.apply(sequence as u64 + 1, 1, EntryKind::Batch, &staged.data).expect("it is staged");
         }
-        let checked = |id, sequence| check(&partition, &[1, 2], &batch(id, sequence));
+        partition.expect_retry(&batch(3, 1), Wall(0));
+        let others = OtherProducers { former: vec![1, 2], next: 4 };
+        let mut checked = |id, sequence| check(&mut partition, &others, &batch(id, sequence));
         assert_eq!(checked(3, 1), Err(StageError::Duplicate { base_offset: 1, last_offset: 1 }));
         assert_eq!(checked(3, 3), Ok(()));
         assert_eq!(checked(3, 9), Ok(()), "the survivor may lack events");
         assert!(matches!(checked(1, 3), Err(StageError::StaleProducerEpoch { .. })));
+        assert_eq!(checked(4, 1), Err(StageError::NotLeading), "this node has yet to learn of a revival");
+        assert!(partition.stage(&batch(3, 3), Wall(0)).is_ok(), "the repeat is still expected");
     }
 }
