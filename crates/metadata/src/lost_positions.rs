@@ -10,6 +10,8 @@ use minicbor::{Decode, Encode};
 
 use crate::{CoordinatorKind, Metadata, TopicRecord};
 
+const DAY_MS: i64 = 86_400_000;
+
 /// Says which groups may have lost their positions in a topic, and when. Restores and links copy it with the topic.
 /// Since cluster version 6.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -79,9 +81,25 @@ impl Metadata {
     /// Whether a consumer group that has no position in `partition` may have had one. That ends when it would have expired.
     #[must_use]
     pub fn may_have_lost_position(&self, group: &str, partition: GroupId, now: Wall) -> bool {
-        // The positions that a link has copied do not expire, so neither does the doubt of that time.
-        let seen_at = |topic: &TopicRecord| if self.link_of(&topic.name).is_some() { topic.created } else { now };
-        self.topic_with_loss(group, partition).is_some_and(|topic| self.has_recent_loss(topic, seen_at(topic)))
+        self.topic_with_loss(group, partition)
+            .is_some_and(|topic| self.has_recent_loss(topic, self.seen_at(topic, now)))
+    }
+
+    /// The positions that a link has copied do not expire, so neither does the doubt of that time.
+    fn seen_at(&self, topic: &TopicRecord, now: Wall) -> Wall {
+        if self.link_of(&topic.name).is_some() { topic.created } else { now }
+    }
+
+    /// The mark for a backup, which does not keep the links that prolong it.
+    pub(crate) fn lost_positions_for_backup(&self, topic: &TopicRecord, now: Wall) -> Option<LostPositions> {
+        self.lost_positions_of_copy(topic, self.seen_at(topic, now), now)
+    }
+
+    /// The mark for a standby, which knows neither this cluster's links nor its retention. While the doubt lasts, the mark bears
+    /// the date of the day, so that a link copies it once a day and not at every look.
+    #[must_use]
+    pub fn lost_positions_for_link(&self, topic: &TopicRecord, now: Wall) -> Option<LostPositions> {
+        self.lost_positions_of_copy(topic, self.seen_at(topic, now), Wall(now.0 - now.0.rem_euclid(DAY_MS)))
     }
 
     /// The mark for a copy of `topic` that was made at `copied_at`, and is used from `now` on. The time in between does not count.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use base::limits::RECOVERY_IDS_SKIPPED;
 use base::{ClusterId, Incarnation, NodeId, RecoveryId, TopicId, Wall};
+use metadata::links::{LinkChange, LinkedTopic};
 use metadata::schemas::{Change, Digest, Format, Schema};
 use metadata::{Command, CommandEnvelope, CommandResult, Metadata, Survival};
 use serde_json::Value;
@@ -42,6 +43,16 @@ fn recovered(state: &Metadata, published: u64) -> Metadata {
         now: Wall(9),
     };
     state.recovered(survival).0
+}
+
+/// Makes topic `a` the copy of a link.
+fn as_standby(mut state: Metadata) -> Metadata {
+    let change = LinkChange::Create(Box::default(), String::new());
+    let create = Command::ChangeLink { name: "old".into(), change };
+    state.apply(state.applied + 1, &CommandEnvelope::new(None, Wall(10), create));
+    let linked = LinkedTopic { source_id: TopicId([1; 16]), stopped: None, missed: None, older_partitions: None };
+    state.links["old"].topics.insert("a".into(), linked);
+    state
 }
 
 /// The events that wait, without what they say of their number, which is the one under which they wait.
@@ -171,6 +182,15 @@ fn groups_of_a_lost_coordinator_may_have_had_positions_until_those_would_have_ex
     assert_eq!([Wall(10), late].map(restored), [much_later, Wall(9)]);
     let behind = after.lost_positions_of_copy(&after.topics["a"], Wall(10), Wall(3));
     assert_eq!(behind.unwrap().at, Wall(9), "a clock that is behind shortens the doubt");
+    // A standby's doubt lasts, also for its backups and for its own standbys.
+    let day = |count: i64| Wall(count * 86_400_000);
+    let exported = |state: &Metadata, now| {
+        let saved = state.for_backup(now).topics["a"].lost_positions.clone();
+        [saved, state.lost_positions_for_link(&state.topics["a"], now)].map(|it| it.unwrap().at)
+    };
+    assert_eq!(exported(&after, Wall(day(3).0 + 5)), [Wall(day(3).0 + 5), day(3)]);
+    assert_eq!(exported(&after, day(30)), [Wall(9); 2]);
+    assert_eq!(exported(&as_standby(after.clone()), day(30)), [day(30); 2]);
     // Links read this text, also those of other releases.
     let lost = after.topics["a"].lost_positions.clone().unwrap();
     assert_eq!(metadata::LostPositions::parse(&lost.to_string()), Some(lost));

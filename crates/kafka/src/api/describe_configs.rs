@@ -11,6 +11,7 @@ use kafka_protocol::messages::describe_configs_response::{
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 use metadata::{LostPositions, Metadata, OwnTopic, cluster_settings};
+use runtime::Clock;
 use stream::topic::{self, Effect, Setting, ValueType};
 
 use crate::access::{Caller, listener_name};
@@ -107,7 +108,7 @@ fn of_topic(view: &View, name: &str) -> Result<Vec<DescribeConfigsResourceResult
 
 /// Only whoever asks for it by name gets it, so that tools which copy all settings of a topic never see it.
 fn for_links(metadata: &Metadata, topic: &str) -> Option<DescribeConfigsResourceResult> {
-    let lost = metadata.topics.get(topic)?.lost_positions.as_ref()?;
+    let lost = metadata.lost_positions_for_link(metadata.topics.get(topic)?, Clock.now().wall)?;
     Some(
         config(LostPositions::SETTING, ValueType::String, lost.to_string().into(), SOURCE_DEFAULT).with_read_only(true),
     )
