@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use base::limits::RECOVERY_IDS_SKIPPED;
 use base::{ClusterId, Incarnation, NodeId, RecoveryId, TopicId, Wall};
-use metadata::links::{LinkChange, LinkedTopic};
+use metadata::links::{LinkChange, LinkPhase, LinkStep, LinkedTopic};
 use metadata::schemas::{Change, Digest, Format, Schema};
 use metadata::{Command, CommandEnvelope, CommandResult, Metadata, Survival};
 use serde_json::Value;
@@ -45,14 +45,8 @@ fn recovered(state: &Metadata, published: u64) -> Metadata {
     state.recovered(survival).0
 }
 
-/// Makes topic `a` the copy of a link.
-fn as_standby(mut state: Metadata) -> Metadata {
-    let change = LinkChange::Create(Box::default(), String::new());
-    let create = Command::ChangeLink { name: "old".into(), change };
-    state.apply(state.applied + 1, &CommandEnvelope::new(None, Wall(10), create));
-    let linked = LinkedTopic { source_id: TopicId([1; 16]), stopped: None, missed: None, older_partitions: None };
-    state.links["old"].topics.insert("a".into(), linked);
-    state
+fn apply(state: &mut Metadata, now: Wall, command: Command) {
+    state.apply(state.applied + 1, &CommandEnvelope::new(None, now, command));
 }
 
 /// The events that wait, without what they say of their number, which is the one under which they wait.
@@ -162,7 +156,7 @@ fn groups_of_a_lost_coordinator_may_have_had_positions_until_those_would_have_ex
     let mut after = state.recovered(survival).0;
     let (name, topic_id) = ("later".into(), TopicId([77; 16]));
     let create = Command::CreateTopic { name, topic_id, partitions: 1, replication_factor: None, config: Vec::new() };
-    after.apply(after.applied + 1, &CommandEnvelope::new(None, Wall(10), create));
+    apply(&mut after, Wall(10), create);
 
     // A second recovery, which loses nothing, does not end it.
     for state in [&after, &recovered(&after, 0)] {
@@ -182,15 +176,6 @@ fn groups_of_a_lost_coordinator_may_have_had_positions_until_those_would_have_ex
     assert_eq!([Wall(10), late].map(restored), [much_later, Wall(9)]);
     let behind = after.lost_positions_of_copy(&after.topics["a"], Wall(10), Wall(3));
     assert_eq!(behind.unwrap().at, Wall(9), "a clock that is behind shortens the doubt");
-    // A standby's doubt lasts, also for its backups and for its own standbys.
-    let day = |count: i64| Wall(count * 86_400_000);
-    let exported = |state: &Metadata, now| {
-        let saved = state.for_backup(now).topics["a"].lost_positions.clone();
-        [saved, state.lost_positions_for_link(&state.topics["a"], now)].map(|it| it.unwrap().at)
-    };
-    assert_eq!(exported(&after, Wall(day(3).0 + 5)), [Wall(day(3).0 + 5), day(3)]);
-    assert_eq!(exported(&after, day(30)), [Wall(9); 2]);
-    assert_eq!(exported(&as_standby(after.clone()), day(30)), [day(30); 2]);
     // Links read this text, also those of other releases.
     let lost = after.topics["a"].lost_positions.clone().unwrap();
     assert_eq!(metadata::LostPositions::parse(&lost.to_string()), Some(lost));
@@ -201,4 +186,33 @@ fn groups_of_a_lost_coordinator_may_have_had_positions_until_those_would_have_ex
     );
     state.cluster_version = base::ClusterVersion::V5;
     assert!(state.recovered(survival).0.topics.values().all(|topic| topic.lost_positions.is_none()));
+}
+
+#[test]
+fn the_doubt_of_a_standby_lasts_in_its_copies_and_after_its_promotion() {
+    let mut state = survivor();
+    state.cluster_version = base::ClusterVersion::V6;
+    let (name, topic_id) = ("copy".into(), TopicId([77; 16]));
+    let create = Command::CreateTopic { name, topic_id, partitions: 1, replication_factor: None, config: Vec::new() };
+    apply(&mut state, Wall(10), create);
+    let lost = metadata::LostPositions { at: Wall(9), partitions: 1, coordinators: [0].into() };
+    state.topics["copy"].lost_positions = Some(lost);
+    let day = |count: i64| Wall(count * 86_400_000);
+    let exported = |state: &Metadata, now| {
+        let saved = state.for_backup(now).topics["copy"].lost_positions.clone();
+        [saved, state.lost_positions_for_link(&state.topics["copy"], now)].map(|it| it.unwrap().at)
+    };
+    assert_eq!(exported(&state, Wall(day(3).0 + 5)), [Wall(day(3).0 + 5), day(3)]);
+    assert_eq!(exported(&state, day(30)), [Wall(9); 2], "the doubt has ended");
+
+    let change = |change| Command::ChangeLink { name: "old".into(), change };
+    apply(&mut state, Wall(10), change(LinkChange::Create(Box::default(), String::new())));
+    let linked = LinkedTopic { source_id: topic_id, stopped: None, missed: None, older_partitions: None };
+    state.links["old"].topics.insert("copy".into(), linked);
+    assert_eq!(exported(&state, day(30)), [day(30); 2]);
+
+    state.links["old"].phase = LinkPhase::Promoting;
+    let promoted = LinkChange::Step(state.links["old"].revision, LinkStep::Promoted);
+    apply(&mut state, day(40), change(promoted));
+    assert_eq!(state.topics["copy"].lost_positions.as_ref().unwrap().at, day(40));
 }
