@@ -131,7 +131,7 @@ pub const FIELDS: &[(&str, &str)] = &[
     ("replicas", "how many replicas the app or volume should have"),
     ("revision", "number of the app's revision"),
     ("run", "number of the run, or null"),
-    ("sequence", "number of the event, without gaps except after a recovery"),
+    ("sequence", "number of the event, without gaps except after a recovery or a revival"),
     ("severity", "`warning` or `critical`"),
     ("size_mib", "size of the volume in MiB"),
     ("snapshot", "name of the snapshot"),

@@ -127,7 +127,8 @@ impl LinkRecord {
     /// The reasons why topics have stopped.
     pub fn stops(&self) -> impl Iterator<Item = String> {
         self.topics.iter().filter_map(|(name, topic)| {
-            Some(format!("topic {name} has stopped: {}; delete it here to copy it anew", topic.stopped.as_ref()?))
+            let advice = "save what only this copy has, and delete it here to copy it anew";
+            Some(format!("topic {name} has stopped: {}; {advice}", topic.stopped.as_ref()?))
         })
     }
 

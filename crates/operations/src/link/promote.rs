@@ -82,6 +82,10 @@ fn losses(link: LinkView, force: bool) -> Vec<String> {
         losses.push(format!("{} offsets of topic {}", human::optional(topic.lag, "an unknown number of"), topic.name));
     }
     losses.push("parts of the last transactions that span partitions".into());
+    losses.push(
+        "the last commits of groups and queues; one that has no position here begins where its settings say, by default at the end"
+            .into(),
+    );
     losses.push("topics, settings, ACLs and schemas of the last seconds".into());
     losses.extend(
         link.obstacles.iter().map(|obstacle| format!("whatever was not copied because of this obstacle: {obstacle}")),
