@@ -50,6 +50,9 @@ pub struct Summary {
     /// How often its cluster had been recovered. Backups of 0.4.0 and earlier have 0.
     #[serde(default)]
     pub incarnation: u64,
+    /// How many partitions and volumes its cluster had revived. Backups of 0.4.0 and earlier have 0.
+    #[serde(default)]
+    pub revivals: u64,
 }
 
 /// A backup in a list.

@@ -9,8 +9,8 @@ use crate::limits::STORE_REQUESTS_MAX;
 use crate::lock::Lock;
 use crate::{Error, Listed, Repository, Result, Summary, file};
 
-/// A backup stays if either rule keeps it. The newest always does, and so does the last one before each recovery, which may be
-/// the only copy of what the recovery lost.
+/// A backup stays if either rule keeps it. The newest always does, and so does the last one before each recovery or revival,
+/// which may be the only copy of what that lost.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
     /// The number of newest complete backups to keep. Incomplete backups among them are kept too.
@@ -31,7 +31,7 @@ impl Retention {
         let mut later = newest;
         let mut age_ms = 0_u64;
         let mut newer = 1;
-        let mut incarnations = BTreeSet::from([newest.incarnation]);
+        let mut histories = BTreeSet::from([(newest.incarnation, newest.revivals)]);
         for other in older {
             let step_ms = u64::try_from(later.created_ms.saturating_sub(other.created_ms)).ok();
             // A backup that is dated after a later one says nothing about the age of the others.
@@ -41,8 +41,8 @@ impl Retention {
             }
             // Nor do they inherit the age of one that is dated too early.
             let is_old = age_ms.min(newest.created_ms.abs_diff(other.created_ms)) > self.age_ms;
-            let precedes_recovery = !other.incomplete && incarnations.insert(other.incarnation);
-            if !newest.incomplete && !precedes_recovery && newer >= self.count && (self.age_ms == 0 || is_old) {
+            let precedes_loss = !other.incomplete && histories.insert((other.incarnation, other.revivals));
+            if !newest.incomplete && !precedes_loss && newer >= self.count && (self.age_ms == 0 || is_old) {
                 expired.push(other.name.clone());
             }
             newer += u32::from(!other.incomplete);

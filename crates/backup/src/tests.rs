@@ -191,6 +191,15 @@ fn the_last_complete_backup_before_each_recovery_stays() {
     assert_eq!(Retention { count: 1, age_ms: 0, step_ms_max: None }.expired(&listed, &all[6]), ["6", "4", "3", "1"]);
 }
 
+#[test]
+fn the_last_complete_backup_before_each_revival_stays() {
+    let mut all: Vec<_> = (1..=7).map(summary).collect();
+    all.iter_mut().zip([0, 0, 0, 3, 3, 4, 4]).for_each(|(it, revivals)| it.revivals = revivals);
+    all[2].incomplete = true;
+    let listed: Vec<_> = all.iter().map(|it| Listed { name: it.name.clone(), summary: Ok(it.clone()) }).collect();
+    assert_eq!(Retention { count: 1, age_ms: 0, step_ms_max: None }.expired(&listed, &all[6]), ["6", "4", "3", "1"]);
+}
+
 #[tokio::test]
 async fn a_writer_whose_lock_was_taken_for_expired_finishes_no_backup() {
     let folder = tempfile::tempdir().unwrap();

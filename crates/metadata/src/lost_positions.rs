@@ -1,10 +1,11 @@
-//! Groups whose positions a recovery has lost. Most consumers without a position begin at the end, and would skip their backlog.
-//! The names of those groups are lost too, so every group of their coordinators begins at the oldest record instead.
+//! Groups whose positions a recovery, a revival or an incomplete backup may have lost. Most consumers without a position begin at
+//! the end, and would skip their backlog. The names of those groups are lost too, so every group of their coordinators begins at
+//! the oldest record instead.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
-use base::{GroupId, NodeId, Wall};
+use base::{ClusterVersion, GroupId, NodeId, Wall};
 use itertools::Itertools;
 use minicbor::{Decode, Encode};
 
@@ -18,10 +19,10 @@ const DAY_MS: i64 = 86_400_000;
 pub struct LostPositions {
     #[n(0)]
     pub at: Wall,
-    /// The number of partitions at the time of the recovery. No group had a position in those that were added later.
+    /// The number of partitions at the time of the loss. No group had a position in those that were added later.
     #[n(1)]
     pub partitions: u32,
-    /// The numbers of the coordinators of consumer groups, also those of earlier recoveries.
+    /// The numbers of the coordinators of consumer groups, also those of earlier losses.
     #[n(2)]
     pub coordinators: BTreeSet<u32>,
 }
@@ -29,6 +30,10 @@ pub struct LostPositions {
 impl LostPositions {
     /// A link asks its source for this setting of a topic. Its value is the text of [`fmt::Display`].
     pub const SETTING: &str = "muster.lost.positions";
+
+    fn new(topic: &TopicRecord, coordinators: BTreeSet<u32>, at: Wall) -> LostPositions {
+        LostPositions { at, partitions: topic.partitions.len() as u32, coordinators }
+    }
 
     #[must_use]
     pub fn parse(text: &str) -> Option<LostPositions> {
@@ -60,8 +65,8 @@ impl fmt::Display for LostPositions {
 }
 
 impl Metadata {
-    /// The numbers of the coordinators whose positions a recovery on `node` loses, if that has replicas of the groups `kept`.
-    /// A learner may have nothing yet.
+    /// The numbers of the coordinators of which a recovery on `node` may lose all positions, if that has replicas of the groups
+    /// `kept`. A learner may have nothing yet.
     #[must_use]
     pub fn coordinators_lost(&self, node: NodeId, kept: &BTreeSet<GroupId>) -> BTreeSet<u32> {
         let all = self.partitions.values().filter(|it| it.coordinates == Some(CoordinatorKind::ConsumerGroups));
@@ -72,8 +77,7 @@ impl Metadata {
 
     pub(crate) fn note_lost_positions(&mut self, coordinators: &BTreeSet<u32>, at: Wall) {
         for (name, topic) in self.topics.clone().into_iter().filter(|_| !coordinators.is_empty()) {
-            let partitions = topic.partitions.len() as u32;
-            let lost = LostPositions { at, partitions, coordinators: coordinators.clone() };
+            let lost = LostPositions::new(&topic, coordinators.clone(), at);
             self.topics[&name].lost_positions = Some(lost.and(topic.lost_positions.as_ref()));
         }
     }
@@ -90,9 +94,26 @@ impl Metadata {
         if self.link_of(&topic.name).is_some() { topic.created } else { now }
     }
 
-    /// The mark for a backup, which does not keep the links that prolong it.
-    pub(crate) fn lost_positions_for_backup(&self, topic: &TopicRecord, now: Wall) -> Option<LostPositions> {
-        self.lost_positions_of_copy(topic, self.seen_at(topic, now), now)
+    /// The numbers of the coordinators of consumer groups that cannot answer until an operator acts.
+    #[must_use]
+    pub fn coordinators_without_majority(&self) -> BTreeSet<u32> {
+        let all = self.partitions.values().filter(|it| it.coordinates == Some(CoordinatorKind::ConsumerGroups));
+        all.filter(|it| self.has_lost_majority(it)).map(|it| it.partition).collect()
+    }
+
+    /// The mark for a backup that lacks the positions of the coordinators `left_out`. It lacks the links that prolong a mark, too.
+    #[must_use]
+    pub fn lost_positions_for_backup(
+        &self,
+        topic: &TopicRecord,
+        left_out: &BTreeSet<u32>,
+        now: Wall,
+    ) -> Option<LostPositions> {
+        let earlier = self.lost_positions_of_copy(topic, self.seen_at(topic, now), now);
+        if left_out.is_empty() || self.cluster_version < ClusterVersion::V6 {
+            return earlier;
+        }
+        Some(LostPositions::new(topic, left_out.clone(), now).and(earlier.as_ref()))
     }
 
     /// The mark for a standby, which knows neither this cluster's links nor its retention. While the doubt lasts, the mark bears

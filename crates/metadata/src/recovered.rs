@@ -118,7 +118,8 @@ impl Metadata {
         state.recover_nodes(context, survival);
         let replicas = state.recover_partitions(survival);
         if state.cluster_version >= ClusterVersion::V6 {
-            state.note_lost_positions(&self.coordinators_lost(survival.node, survival.kept), survival.now);
+            // Any replica may lack a group's first commit, and the tables may lack the coordinators.
+            state.note_lost_positions(&(0..base::limits::COORDINATOR_PARTITIONS).collect(), survival.now);
         }
         state.halt_jobs(context);
         state.recover_vms(context, survival.node);

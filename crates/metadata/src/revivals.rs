@@ -138,6 +138,12 @@ impl Metadata {
         partition.resumes_at = partition.resumes_at.max(resumes_at);
         partition.replicas.iter_mut().for_each(|it| it.retired = revival.gives_up(it.replica));
         partition.stop_balancing();
+        if partition.coordinates == Some(crate::CoordinatorKind::ConsumerGroups) {
+            // The survivor may lack a group's first commit.
+            let coordinator = partition.partition;
+            self.note_lost_positions(&[coordinator].into(), context.now);
+        }
+        *std::sync::Arc::make_mut(&mut self.backups).revivals.get_or_insert(0) += 1;
         self.setbacks = self.setbacks.saturating_add(u32::from(!group.is_volume()));
         self.publish(context, &topic, event);
         Ok(CommandResult::Done)

@@ -54,7 +54,7 @@ fn stage(state: &mut Metadata) -> u64 {
             lost_positions: None,
         },
         RestorePart::Volume { name: "data".into(), node: NODE, size_mib: 16, owner: None, replicas: None },
-        RestorePart::State(old.for_backup(base::Wall(0)).encode()),
+        RestorePart::State(old.for_backup().encode()),
     ];
     for part in parts.into_iter().chain((0..40).map(|n| RestorePart::Vm(format!("vm{n:060}"), spec.clone()))) {
         assert!(accepts(state, Stage(job, part)));

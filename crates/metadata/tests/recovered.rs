@@ -134,7 +134,7 @@ fn the_furthest_position_counts_unless_nobody_can_have_read_so_far() {
 }
 
 #[test]
-fn groups_of_a_lost_coordinator_may_have_had_positions_until_those_would_have_expired() {
+fn groups_may_have_had_positions_before_a_recovery_until_those_would_have_expired() {
     let (mut state, kind) = (survivor(), metadata::CoordinatorKind::ConsumerGroups);
     state.cluster_version = base::ClusterVersion::V6;
     state.apply(5, &CommandEnvelope::new(None, Wall(7), Command::CreateCoordinators { kind, partitions: 3 }));
@@ -153,18 +153,16 @@ fn groups_of_a_lost_coordinator_may_have_had_positions_until_those_would_have_ex
         read_beyond: &[].into(),
         now: Wall(9),
     };
+    assert_eq!(state.coordinators_lost(NodeId(1), &kept).len(), 2);
     let mut after = state.recovered(survival).0;
     let (name, topic_id) = ("later".into(), TopicId([77; 16]));
     let create = Command::CreateTopic { name, topic_id, partitions: 1, replication_factor: None, config: Vec::new() };
     apply(&mut after, Wall(10), create);
 
-    // A second recovery, which loses nothing, does not end it.
-    for state in [&after, &recovered(&after, 0)] {
-        let may = |group, topic: &str, now| state.may_have_lost_position(group, state.topics[topic].partitions[0], now);
-        assert_eq!(["a", "b", "c"].map(|group| may(group, "a", Wall(10))), [true, true, false]);
-        assert_eq!(["b", "later"].map(|topic| may("a", topic, Wall(10))), [true, false]);
-        assert!(!may("a", "a", Wall(9).plus(state.offsets_retention())));
-    }
+    let may = |group, topic: &str, now| after.may_have_lost_position(group, after.topics[topic].partitions[0], now);
+    assert_eq!(["a", "b", "c"].map(|group| may(group, "a", Wall(10))), [true; 3], "a voter may have been behind");
+    assert_eq!(["b", "later"].map(|topic| may("a", topic, Wall(10))), [true, false]);
+    assert!(!may("a", "a", Wall(9).plus(state.offsets_retention())));
     // A queue's positions would not have expired.
     let (partition, late) = (after.topics["a"].partitions[0], Wall(9).plus(after.offsets_retention()));
     assert!(after.queue_may_have_lost_position("a", partition, late));
@@ -199,11 +197,13 @@ fn the_doubt_of_a_standby_lasts_in_its_copies_and_after_its_promotion() {
     state.topics["copy"].lost_positions = Some(lost);
     let day = |count: i64| Wall(count * 86_400_000);
     let exported = |state: &Metadata, now| {
-        let saved = state.for_backup(now).topics["copy"].lost_positions.clone();
+        let saved = state.lost_positions_for_backup(&state.topics["copy"], &[].into(), now);
         [saved, state.lost_positions_for_link(&state.topics["copy"], now)].map(|it| it.unwrap().at)
     };
     assert_eq!(exported(&state, Wall(day(3).0 + 5)), [Wall(day(3).0 + 5), day(3)]);
     assert_eq!(exported(&state, day(30)), [Wall(9); 2], "the doubt has ended");
+    let incomplete = state.lost_positions_for_backup(&state.topics["copy"], &[5].into(), day(30)).unwrap();
+    assert_eq!((incomplete.at, incomplete.coordinators), (day(30), [0, 5].into()));
 
     let change = |change| Command::ChangeLink { name: "old".into(), change };
     apply(&mut state, Wall(10), change(LinkChange::Create(Box::default(), String::new())));

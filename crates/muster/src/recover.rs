@@ -65,7 +65,9 @@ fn tell_of(done: &Recovered, report: &Report, data_dir: &Path, format: Format) -
         text.push_str("\nRemoved for good; their data will be refused if they come back:\n");
         gone.iter().for_each(|member| text.push_str(&format!("  {}\n", called(member))));
     }
-    text.extend(lost_positions(report).map(|line| format!("\nLost:\n{line}")));
+    text.push_str("\nLost:\n");
+    text.extend(lost.iter().map(|partition| format!("  partition {partition}: it starts again empty\n")));
+    text.push_str(&lost_positions(report));
     if !done.unusable_images.is_empty() {
         text.push_str("\nThese replicas of volumes or their snapshots are inconsistent, but may be the last copies. Save them before you delete the old journal:\n");
         done.unusable_images
@@ -186,20 +188,24 @@ fn here(report: &Report) -> String {
     text
 }
 
-/// A line about the groups whose coordinator has no replica here. Their names are lost too.
-fn lost_positions(report: &Report) -> Option<String> {
-    let lost = Some(report.group_coordinators_elsewhere.len()).filter(|lost| *lost > 0)?;
+/// Two lines about the groups whose positions may be lost. Their names are lost too.
+fn lost_positions(report: &Report) -> String {
+    let lost = report.group_coordinators_elsewhere.len();
     let all = lost + report.group_coordinators_here.len();
+    let whose = match lost {
+        0 => "whose commits had not reached this node".to_owned(),
+        _ => format!("of {lost} of {all} coordinators, and those whose commits had not reached this node"),
+    };
     let fate = if report.cluster_version >= ClusterVersion::V6.0 {
         "begins again at the oldest record"
     } else {
         "may begin at the end, and skip its backlog (a queue needs share.auto.offset.reset=earliest)"
     };
-    Some(format!(
-        "  the positions of the groups, queues and jobs of {lost} of {all} coordinators: each that `muster group list` lacks {fate}\n  \
+    format!(
+        "  the positions of the groups, queues and jobs {whose}: each that has none {fate}\n  \
          To choose where a group or a job goes on, use `muster group reset` before its consumers start; do not reset \
          a queue\n"
-    ))
+    )
 }
 
 /// What a recovery would lose.
@@ -212,7 +218,7 @@ fn losses(report: &Report) -> String {
     for lost in report.lost() {
         text.push_str(&format!("  partition {}: it has no replica here and starts again empty\n", name(lost)));
     }
-    text.extend(lost_positions(report));
+    text.push_str(&lost_positions(report));
     for volume in &report.volumes_elsewhere {
         text.push_str(&format!("  volume {volume}: it has no usable copy here; its files on other nodes stay\n"));
     }

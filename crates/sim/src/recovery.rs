@@ -311,25 +311,24 @@ fn check_state(found: &Survivor, state: &Metadata, before: &Checks, applied: u64
     if let Some(vm) = back {
         return Err(format!("VM {} has epoch {}, which was given out before", vm.name, vm.epoch));
     }
-    check_positions(found, state)?;
+    check_positions(state)?;
     if state.cluster_incarnation != Incarnation(found.metadata.cluster_incarnation.0 + 1) || state.nodes.len() != 1 {
         return Err(format!("incarnation {}, {} nodes", state.cluster_incarnation, state.nodes.len()));
     }
     Ok(())
 }
 
-/// A coordinator that begins empty must keep its groups from beginning at the end of any partition.
-fn check_positions(found: &Survivor, state: &Metadata) -> Result<(), String> {
-    let coordinators = state.coordinators.get(&metadata::CoordinatorKind::ConsumerGroups).into_iter().flatten();
-    let mut empty = coordinators.filter(|group| !found.partitions.contains_key(group));
+/// Any coordinator may lack a group's first commit, and must keep its groups from beginning at the end of any partition.
+fn check_positions(state: &Metadata) -> Result<(), String> {
+    let mut coordinators = state.coordinators.get(&metadata::CoordinatorKind::ConsumerGroups).into_iter().flatten();
     let is_unmarked = |group: &&GroupId| {
         state.topics.values().any(|topic| {
             let lost = topic.lost_positions.as_ref().filter(|lost| lost.partitions as usize >= topic.partitions.len());
             !lost.is_some_and(|lost| lost.coordinators.contains(&state.partitions[*group].partition))
         })
     };
-    match empty.find(is_unmarked).filter(|_| state.cluster_version >= base::ClusterVersion::V6) {
-        Some(group) => Err(format!("coordinator {group} has lost its positions, and its groups would skip records")),
+    match coordinators.find(is_unmarked).filter(|_| state.cluster_version >= base::ClusterVersion::V6) {
+        Some(group) => Err(format!("coordinator {group} may have lost positions, and its groups would skip records")),
         None => Ok(()),
     }
 }

@@ -40,6 +40,9 @@ pub struct Backups {
     /// When the schedule was set. Since cluster version 4.
     #[n(5)]
     pub scheduled_at: Option<Wall>,
+    /// How many partitions and volumes were revived. Retention keeps the last backup before each. Since cluster version 6.
+    #[n(6)]
+    pub revivals: Option<u64>,
 }
 
 /// Backups that the cluster makes by itself.

@@ -30,11 +30,7 @@ pub enum SealedFor<'a> {
 impl Metadata {
     /// The state to save in a backup.
     #[must_use]
-    pub fn for_backup(&self, now: base::Wall) -> Metadata {
-        let mut topics = self.topics.clone();
-        for (name, topic) in self.topics.iter().filter(|(_, topic)| topic.lost_positions.is_some()) {
-            topics[name].lost_positions = self.lost_positions_for_backup(topic, now);
-        }
+    pub fn for_backup(&self) -> Metadata {
         let mut kv = self.kv.clone();
         kv.forget_history(self.revision());
         let mut access = self.access.clone();
@@ -63,7 +59,7 @@ impl Metadata {
             broker_settings: self.broker_settings.clone(),
             cluster_settings: self.cluster_settings.clone(),
             group_settings: self.group_settings.clone(),
-            topics,
+            topics: self.topics.clone(),
             attachments: self.attachments.clone(),
             vms: self.vms.clone(),
             apps: self.apps.clone(),

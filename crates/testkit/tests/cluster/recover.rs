@@ -177,7 +177,12 @@ fn grown_again(cluster: &mut Cluster) -> anyhow::Result<()> {
 /// Kills all nodes once the first has caught up, and starts that one as the whole cluster.
 fn recover_first_node(cluster: &mut Cluster) -> anyhow::Result<()> {
     wait_caught_up(cluster, "node1")?;
-    cluster.nodes.iter_mut().try_for_each(Node::kill)?;
+    cluster.nodes[0].kill()?;
+    recover_dead_first_node(cluster)
+}
+
+fn recover_dead_first_node(cluster: &mut Cluster) -> anyhow::Result<()> {
+    cluster.nodes[1..].iter_mut().try_for_each(Node::kill)?;
     let recovered = recover(&cluster.nodes[0].data_dir, &["--yes"])?;
     ensure!(recovered.status.success(), "{}", recovered.text());
     cluster.nodes[0].start(&Start::Up)?;
@@ -203,6 +208,25 @@ fn groups_and_queues_that_had_read_lost_records_get_all_new_ones() {
         shell.run("seq 6 7 | kcat -b $KAFKA -P -t orders")?;
         shell.says("muster topic consume orders --group billing --format '{offset}={value}' | xargs", "5=6 6=7")?;
         shell.says("client $KAFKA accept workers orders 2 | xargs", "0 0")
+    });
+}
+
+/// The survivor has replicas of everything, and was down during a group's first commit.
+#[test]
+fn a_group_whose_first_commit_the_survivor_missed_skips_no_records() {
+    Folder::scenario("recover-behind", |folder| {
+        let mut cluster = Cluster::start(folder, 3)?;
+        let shell = testkit::Shell::new(folder, &cluster.nodes[0]).with(&format!("KAFKA={}", cluster.nodes[0].kafka));
+        shell.run("muster topic create orders; seq 5 | kcat -b $KAFKA -P -t orders")?;
+        shell.run("muster group reset other --topic orders --to 5")?;
+        wait_caught_up(&cluster, "node1")?;
+        cluster.nodes[0].kill()?;
+        testkit::Shell::new(folder, &cluster.nodes[1])
+            .soon_says("muster group reset billing --topic orders --to 3", "")?;
+        recover_dead_first_node(&mut cluster)?;
+
+        let read = "kcat -b $KAFKA -q -e -X auto.offset.reset=latest -f '%s ' -G billing orders";
+        shell.says(&format!("echo \"[$({read})]\""), "[1 2 3 4 5 ]")
     });
 }
 
@@ -262,5 +286,44 @@ fn groups_and_queues_whose_positions_are_lost_skip_no_records() {
         ))?;
         shell.says(&format!("echo \"[$({read} {unread} orders)]\""), "[2 3 4 5 ]")?;
         shell.says(&format!("echo \"[$({read} {unread} own)]\""), "[]")
+    });
+}
+
+/// Some coordinators lose two replicas, and the third was down during the first commits of their groups.
+#[test]
+#[ignore = "part of the long suite"]
+fn groups_that_a_revival_or_an_incomplete_backup_lacks_skip_no_records() {
+    Folder::scenario("revive-coordinators", |folder| {
+        let mut cluster = Cluster::start(folder, 5)?;
+        // The groups have all 16 coordinators. A client is told -1001 for a group without a position.
+        let positions = "positions() { for letter in $LETTERS; do client $KAFKA position group-$letter orders; done; }";
+        let prelude = format!("LETTERS='a b c d e f g h i j k l m n o p'; {}; {positions}", crate::links::client()?);
+        let shell_of =
+            |node: &Node| testkit::Shell::new(folder, node).with(&format!("KAFKA={}; {prelude}", node.kafka));
+        let (distinct, oldest_and_committed) = ("echo \"[$(positions | sort -u | xargs)]\"", "[at 0. at 3.]");
+        let shell = shell_of(&cluster.nodes[4]);
+        shell.run("muster topic create orders --replication-factor 5; seq 5 | kcat -b $KAFKA -P -t orders")?;
+        let back_up = "muster backup create --store $PWD/backups --keep 1";
+        shell.run(&format!("muster group reset other --topic orders --to 5; {back_up}"))?;
+        wait_caught_up(&cluster, "node2")?;
+        cluster.nodes[1].kill()?;
+        shell
+            .soon_says("for letter in $LETTERS; do muster group reset group-$letter --topic orders --to 3; done", "")?;
+        cluster.nodes[0].kill()?;
+        cluster.nodes[2].kill()?;
+        cluster.nodes[1].start(&Start::Up)?;
+        shell.soon_says("muster node remove node1; muster node remove node3", "")?;
+
+        shell.fails(back_up, "the positions of some groups")?;
+        let mut restored = Node::new("restored", folder.path())?;
+        restored.start(&Start::Up)?;
+        restored.wait_ready(PATIENCE)?;
+        shell_of(&restored).run("muster backup restore latest --store $PWD/backups")?;
+        shell_of(&restored).says(distinct, oldest_and_committed)?;
+
+        shell.soon_says("muster node remove node1 --allow-data-loss; muster node wait node1", "has left")?;
+        shell.soon_says(distinct, oldest_and_committed)?;
+        // The complete backup from before the revival stays, beside the newest.
+        shell.soon_says(&format!("{back_up}; echo \"$(ls backups/backups | wc -l) are kept\""), "2 are kept")
     });
 }

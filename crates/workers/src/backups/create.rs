@@ -163,6 +163,7 @@ impl Backups {
             images: contents.images.len() as u64,
             bytes: state_bytes + contents.data_bytes(),
             incarnation: metadata.cluster_incarnation.0,
+            revivals: metadata.backups.revivals.unwrap_or(0),
             incomplete: !progress.flaws().is_empty(),
             ..Summary::default()
         };
@@ -181,6 +182,7 @@ impl Backups {
         if let Some(coordinator) = lost {
             leave_out("the positions of some groups", coordinator, progress);
         }
+        let left_out = metadata.coordinators_without_majority();
         let mut offsets = self.group_offsets(&metadata).await.map_err(|it| it.during("read the offsets of groups"))?;
         // A topic that was created meanwhile may hold the output for those offsets.
         let metadata = self.latest().await?;
@@ -217,7 +219,9 @@ impl Backups {
                 offsets = self.group_offsets(&metadata).await?;
             }
             let groups = offsets.remove(&record.topic_id).unwrap_or_default();
-            let saved = SavedTopic { record: record.clone(), partitions, groups, compacted: compacted.then_some(true) };
+            let lost_positions = metadata.lost_positions_for_backup(record, &left_out, self.context.now().wall);
+            let record = TopicRecord { lost_positions, ..record.clone() };
+            let saved = SavedTopic { record, partitions, groups, compacted: compacted.then_some(true) };
             note_omissions(&saved, progress);
             topics.insert(name.clone(), saved);
         }

@@ -45,7 +45,7 @@ impl Backups {
         metadata: &Metadata,
         progress: &Progress,
     ) -> Result<(Vec<ChunkId>, u64)> {
-        let mut saved = metadata.for_backup(self.context.now().wall);
+        let mut saved = metadata.for_backup();
         let mut unreadable = None;
         saved.visit_sealed(|value, sealed| match self.ports.secrets.open(&sealed_purpose(value), sealed) {
             Ok(bytes) => *sealed = Sealed { key: 0, bytes },

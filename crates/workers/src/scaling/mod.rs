@@ -105,7 +105,7 @@ async fn attend_to_records<'a>(
     let measured = context.timeout(BACKLOG_WITHIN, Backlog::measure(context, metadata, group, topics)).await;
     let mut backlog = measured.unwrap_or_else(Backlog::unknown);
     if app.is_asleep() && backlog.is_lost(metadata, context.now().wall) {
-        commit(context, app, AppChange::Wake(format!("a recovery lost its group {group}"))).await;
+        commit(context, app, AppChange::Wake(format!("its group {group} may have been lost"))).await;
     } else if app.is_asleep() {
         let is_place_kept = backlog.keep_place(context, !app.replicas.is_empty()).await.is_ok();
         if let Some(topic) =
