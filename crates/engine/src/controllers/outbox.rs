@@ -18,7 +18,8 @@ use crate::{Acks, Produce, Request, Target};
 
 /// The producer ids of the outbox, one per incarnation of the cluster, in turns. No client writes to its topic.
 const PRODUCER_IDS: std::ops::RangeInclusive<i64> = 1..=PRODUCER_ID_RESERVED_MAX;
-/// A revival goes so many ids further, and a recovery one. A recovery whose survivor has missed a revival thus gets an unused id.
+/// A revival adds this number to the producer id, and a recovery adds 1. The steps differ so that a recovery gets an unused id
+/// even if its survivor has missed a revival.
 const IDS_PER_REVIVAL: u64 = 31;
 /// The delay after a failed publication, or before a trim that has not shown is proposed again.
 const RETRY: Millis = Millis(200);

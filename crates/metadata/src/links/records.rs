@@ -127,7 +127,7 @@ impl LinkRecord {
     /// The reasons why topics have stopped.
     pub fn stops(&self) -> impl Iterator<Item = String> {
         self.topics.iter().filter_map(|(name, topic)| {
-            let advice = "save what only this copy has, and delete it here to copy it anew";
+            let advice = "save any records that the source lacks, then delete it here to copy it again";
             Some(format!("topic {name} has stopped: {}; {advice}", topic.stopped.as_ref()?))
         })
     }
