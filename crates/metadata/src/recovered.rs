@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::limits::RECOVERY_IDS_SKIPPED;
+use base::simulation::{Plant, planted};
 use base::{ClusterVersion, GroupId, Incarnation, NodeId, RecoveryId, ReplicaId, VmEpoch, VmId, Wall};
 use compute::{VmDesired, VmPhase, lifecycle};
 use serde_json::json;
@@ -119,7 +120,12 @@ impl Metadata {
         let replicas = state.recover_partitions(survival);
         if state.cluster_version >= ClusterVersion::V6 {
             // Any replica may lack a group's first commit, and the tables may lack the coordinators.
-            state.note_lost_positions(&(0..base::limits::COORDINATOR_PARTITIONS).collect(), survival.now);
+            let coordinators = if planted(Plant::RecoveryTrustsCoordinators) {
+                self.coordinators_lost(survival.node, survival.kept)
+            } else {
+                (0..base::limits::COORDINATOR_PARTITIONS).collect()
+            };
+            state.note_lost_positions(&coordinators, survival.now);
         }
         state.halt_jobs(context);
         state.recover_vms(context, survival.node);

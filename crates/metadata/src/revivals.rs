@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use base::simulation::{Plant, planted};
 use base::{ErrorCode, GroupId, NodeId, ReplicaId, TopicId};
 use compute::VmPhase;
 use minicbor::{Decode, Encode};
@@ -138,7 +139,9 @@ impl Metadata {
         partition.resumes_at = partition.resumes_at.max(resumes_at);
         partition.replicas.iter_mut().for_each(|it| it.retired = revival.gives_up(it.replica));
         partition.stop_balancing();
-        if partition.coordinates == Some(crate::CoordinatorKind::ConsumerGroups) {
+        if partition.coordinates == Some(crate::CoordinatorKind::ConsumerGroups)
+            && !planted(Plant::RevivalForgetsLostPositions)
+        {
             // The survivor may lack a group's first commit.
             let coordinator = partition.partition;
             self.note_lost_positions(&[coordinator].into(), context.now);

@@ -348,6 +348,14 @@ impl SimConfig {
                 &[Plant::LostOffsetsReused],
                 SimConfig { nodes: 5, clients: Some(2), ..alone(&[], 8, only(&[Fault::Destroy])) },
             ),
+            (
+                &[Plant::RevivalForgetsLostPositions],
+                SimConfig { nodes: 5, ..alone(&[Workload::Pipeline], 8, only(&[Fault::Destroy])) },
+            ),
+            (
+                &[Plant::RecoveryTrustsCoordinators],
+                alone(&[Workload::Pipeline, Workload::Recovery], 8, only(&[Fault::Transfer])),
+            ),
             (&[Plant::MissingIndexNotRebuilt], SimConfig { clients: None, ..alone(&[], 8, only(&[Fault::LostFile])) }),
             // These bring their own outages.
             (

@@ -138,6 +138,8 @@ pub fn own_checker(mistake: Mistake) -> Option<&'static str> {
         Plant::StalledGuestMoved => volumes::STAYS_PUT,
         Plant::BackupUsesCondemnedChunks => backups::SOUND,
         Plant::LinkForgetsLostPositions => links::POSITIONS,
+        Plant::RecoveryTrustsCoordinators => crate::recovery::RECOVERABLE,
+        Plant::RevivalForgetsLostPositions => crate::revivals::NO_SKIP,
         Plant::BackupEndsAtLostObject => backups::SAVES_THE_REST,
         Plant::UnusedStoreKept => tiers::REPLACEABLE,
         Plant::ShareMissesInSilence => queue::NAMED,

@@ -25,7 +25,7 @@ use crate::time::{Nanos, ms};
 use crate::workloads::Workload;
 use crate::world::World;
 
-const RECOVERABLE: &str = "a survivor can be recovered";
+pub const RECOVERABLE: &str = "a survivor can be recovered";
 
 /// Names the data of a survivor.
 const STORE: u64 = 1_000;
@@ -318,19 +318,24 @@ fn check_state(found: &Survivor, state: &Metadata, before: &Checks, applied: u64
     Ok(())
 }
 
-/// Any coordinator may lack a group's first commit, and must keep its groups from beginning at the end of any partition.
+/// Any coordinator may lack a group's first commit.
 fn check_positions(state: &Metadata) -> Result<(), String> {
-    let mut coordinators = state.coordinators.get(&metadata::CoordinatorKind::ConsumerGroups).into_iter().flatten();
-    let is_unmarked = |group: &&GroupId| {
-        state.topics.values().any(|topic| {
-            let lost = topic.lost_positions.as_ref().filter(|lost| lost.partitions as usize >= topic.partitions.len());
-            !lost.is_some_and(|lost| lost.coordinators.contains(&state.partitions[*group].partition))
-        })
+    let coordinators = state.coordinators.get(&metadata::CoordinatorKind::ConsumerGroups).into_iter().flatten();
+    coordinators
+        .filter(|_| state.cluster_version >= base::ClusterVersion::V6)
+        .try_for_each(|it| check_marked(state, *it))
+}
+
+/// A coordinator that may have lost positions must keep its groups from beginning at the end of any partition.
+pub fn check_marked(state: &Metadata, coordinator: GroupId) -> Result<(), String> {
+    let is_marked = |topic: &metadata::TopicRecord| {
+        let lost = topic.lost_positions.as_ref().filter(|lost| lost.partitions as usize >= topic.partitions.len());
+        lost.is_some_and(|lost| lost.coordinators.contains(&state.partitions[&coordinator].partition))
     };
-    match coordinators.find(is_unmarked).filter(|_| state.cluster_version >= base::ClusterVersion::V6) {
-        Some(group) => Err(format!("coordinator {group} may have lost positions, and its groups would skip records")),
-        None => Ok(()),
+    if state.topics.values().all(is_marked) {
+        return Ok(());
     }
+    Err(format!("coordinator {coordinator} may have lost positions, and its groups would skip records"))
 }
 
 /// The new journal holds what it should.

@@ -4,13 +4,16 @@
 
 use base::{ClusterVersion, GroupId, NodeId};
 use engine::{Request, Target};
-use metadata::{Command, Metadata, PartitionRecord};
+use metadata::{Command, CoordinatorKind, Metadata, PartitionRecord};
 
 use crate::node::Order;
 use crate::queue::{Ev, NodeIx};
+use crate::recovery::check_marked;
 use crate::requests::{CommandKind, Owner, What};
 use crate::time::{Nanos, ms};
 use crate::world::World;
+
+pub const NO_SKIP: &str = "a revival lets no group skip records";
 
 /// The chance per million that a second machine burns, where that is possible.
 const SECOND_BURNS: u64 = 600_000;
@@ -65,7 +68,7 @@ impl World {
         are_equal && is_at_rest && is_safe && nodes.len() == 3
     }
 
-    /// Tells the checker of partitions which offsets the command at `index` has given up.
+    /// Tells the checker of partitions which offsets the command at `index` has given up, and checks the marks of lost positions.
     pub fn revivals_see_command(&mut self, index: u64, before: Option<&Metadata>) {
         let (Some(before), Some(after)) = (before, self.checks.commands.last()) else { return };
         let Some(Command::ReviveGroup { group, .. }) = self.checks.commands.command(index).map(Command::body) else {
@@ -75,6 +78,12 @@ impl World {
         if let Some(offset) = resumes_at(after).filter(|_| resumes_at(before) != resumes_at(after)) {
             self.checks.partitions.resumes_at(*group, offset);
             self.stats.fault("revivals that skip offsets");
+        }
+        let revivals = |state: &Metadata| state.partitions.get(group).map(PartitionRecord::revivals);
+        let coordinators = after.coordinators.get(&CoordinatorKind::ConsumerGroups);
+        if revivals(before) != revivals(after) && coordinators.is_some_and(|it| it.contains(group)) {
+            let verdict = check_marked(after, *group);
+            self.check(NO_SKIP, verdict);
         }
     }
 

@@ -42,6 +42,12 @@ const FAULTS_OF_0_4: [(Plant, u64); 31] = [
     (Plant::UnusedStoreKept, 1),
 ];
 
+const LOST_POSITIONS: [(Plant, u64); 3] = [
+    (Plant::LinkForgetsLostPositions, 2),
+    (Plant::RecoveryTrustsCoordinators, 3),
+    (Plant::RevivalForgetsLostPositions, 154),
+];
+
 /// Whether a run has the workloads, faults and nodes with which the mistake is usually hunted. Other runs rarely show it.
 fn is_suitable(run: &SimConfig, usual: &SimConfig) -> bool {
     let is_calm = |it: &SimConfig| it.faults.0.iter().all(|fault| *fault == Fault::Drift);
@@ -69,8 +75,18 @@ fn a_few_seeds_break_no_invariant() {
 #[test]
 #[ignore = "part of the sim suite"]
 fn each_planted_fault_of_0_4_is_found() {
+    assert_found(&FAULTS_OF_0_4);
+}
+
+#[test]
+#[ignore = "part of the sim suite"]
+fn each_planted_loss_of_positions_is_found() {
+    assert_found(&LOST_POSITIONS);
+}
+
+fn assert_found(plants: &[(Plant, u64)]) {
     let mut hidden = Vec::new();
-    for (plant, first) in FAULTS_OF_0_4 {
+    for &(plant, first) in plants {
         let mistake = Mistake::Code(plant);
         let usual = SimConfig::with_mistake(mistake, 1);
         let suitable = (first..).map(SimConfig::of_swarm).filter(|run| is_suitable(run, &usual));

@@ -467,6 +467,10 @@ super::table! {
             "A group that has lost two of three voters stays down, although the operator accepts the loss.",
         LostOffsetsReused "lost-offsets-reused"
             "After a revival, new records take offsets that a group has already passed.",
+        RevivalForgetsLostPositions "revival-forgets-lost-positions"
+            "After a revival of their coordinator, groups that have lost their positions count as new ones.",
+        RecoveryTrustsCoordinators "recovery-trusts-coordinators"
+            "A recovery takes the survivor's replicas of coordinators for complete.",
         PlannersIgnoreStore "planners-ignore-store"
             "The balancer gives a tiered partition to a node that lacks the store.",
         CopyIgnoresRoom "copy-ignores-room"
