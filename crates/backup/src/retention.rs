@@ -9,8 +9,8 @@ use crate::limits::STORE_REQUESTS_MAX;
 use crate::lock::Lock;
 use crate::{Error, Listed, Repository, Result, Summary, file};
 
-/// A backup stays if either rule keeps it. The newest always does, and so does the last one before each recovery or revival,
-/// which may be the only copy of what that lost.
+/// A backup stays if either rule keeps it. The newest always does, and so do the last one and the last complete one before each
+/// recovery or revival, which may be the only copies of what that lost.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
     /// The number of newest complete backups to keep. Incomplete backups among them are kept too.
@@ -32,6 +32,7 @@ impl Retention {
         let mut age_ms = 0_u64;
         let mut newer = 1;
         let mut histories = BTreeSet::from([(newest.incarnation, newest.revivals)]);
+        let mut complete_histories = histories.clone();
         for other in older {
             let step_ms = u64::try_from(later.created_ms.saturating_sub(other.created_ms)).ok();
             // A backup that is dated after a later one says nothing about the age of the others.
@@ -41,7 +42,9 @@ impl Retention {
             }
             // Nor do they inherit the age of one that is dated too early.
             let is_old = age_ms.min(newest.created_ms.abs_diff(other.created_ms)) > self.age_ms;
-            let precedes_loss = !other.incomplete && histories.insert((other.incarnation, other.revivals));
+            let history = (other.incarnation, other.revivals);
+            let is_last_complete = !other.incomplete && complete_histories.insert(history);
+            let precedes_loss = histories.insert(history) || is_last_complete;
             if !newest.incomplete && !precedes_loss && newer >= self.count && (self.age_ms == 0 || is_old) {
                 expired.push(other.name.clone());
             }

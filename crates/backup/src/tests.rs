@@ -183,21 +183,21 @@ fn a_backup_that_ends_late_does_not_expire_the_next_one() {
 }
 
 #[test]
-fn the_last_complete_backup_before_each_recovery_stays() {
+fn the_last_backup_and_the_last_complete_one_before_each_recovery_stay() {
     let mut all: Vec<_> = (1..=7).map(summary).collect();
     all.iter_mut().zip([0, 0, 0, 1, 1, 2, 2]).for_each(|(it, incarnation)| it.incarnation = incarnation);
     all[2].incomplete = true;
     let listed: Vec<_> = all.iter().map(|it| Listed { name: it.name.clone(), summary: Ok(it.clone()) }).collect();
-    assert_eq!(Retention { count: 1, age_ms: 0, step_ms_max: None }.expired(&listed, &all[6]), ["6", "4", "3", "1"]);
+    assert_eq!(Retention { count: 1, age_ms: 0, step_ms_max: None }.expired(&listed, &all[6]), ["6", "4", "1"]);
 }
 
 #[test]
-fn the_last_complete_backup_before_each_revival_stays() {
+fn the_last_backup_and_the_last_complete_one_before_each_revival_stay() {
     let mut all: Vec<_> = (1..=7).map(summary).collect();
     all.iter_mut().zip([0, 0, 0, 3, 3, 4, 4]).for_each(|(it, revivals)| it.revivals = revivals);
     all[2].incomplete = true;
     let listed: Vec<_> = all.iter().map(|it| Listed { name: it.name.clone(), summary: Ok(it.clone()) }).collect();
-    assert_eq!(Retention { count: 1, age_ms: 0, step_ms_max: None }.expired(&listed, &all[6]), ["6", "4", "3", "1"]);
+    assert_eq!(Retention { count: 1, age_ms: 0, step_ms_max: None }.expired(&listed, &all[6]), ["6", "4", "1"]);
 }
 
 #[tokio::test]

@@ -135,6 +135,12 @@ pub struct CommittedOffset {
     pub expires: Option<i64>,
 }
 
+impl CommittedOffset {
+    /// A position that a link has copied never expires, because its group has no members here. This value of `expires` tells it
+    /// from those that consumers commit.
+    pub const COPIED: Option<i64> = Some(i64::MAX - 1);
+}
+
 /// A group's offsets in one topic.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct TopicOffsets {

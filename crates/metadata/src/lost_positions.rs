@@ -85,8 +85,10 @@ impl Metadata {
     /// Whether a consumer group that has no position in `partition` may have had one. That ends when it would have expired.
     #[must_use]
     pub fn may_have_lost_position(&self, group: &str, partition: GroupId, now: Wall) -> bool {
-        self.topic_with_loss(group, partition)
-            .is_some_and(|topic| self.has_recent_loss(topic, self.seen_at(topic, now)))
+        self.topic_with_loss(group, partition).is_some_and(|(topic, lost)| {
+            self.partitions[&partition].partition < lost.partitions
+                && self.has_recent_loss(topic, self.seen_at(topic, now))
+        })
     }
 
     /// The positions that a link has copied do not expire, so neither does the doubt of that time.
@@ -136,19 +138,20 @@ impl Metadata {
         topic.lost_positions.as_ref().is_some_and(|lost| at < lost.at.plus(self.offsets_retention()))
     }
 
-    /// The same for a queue. Its positions never expire, so only a setting of where it begins ends the doubt.
+    /// The same for a queue. Its positions never expire, so only a setting of where it begins ends the doubt. The doubt covers
+    /// partitions that were added later, because a queue that had kept its positions would read those from their start.
     #[must_use]
     pub fn queue_may_have_lost_position(&self, group: &str, partition: GroupId, now: Wall) -> bool {
         let has_start = || self.group_settings.get(group).is_some_and(|it| it.contains_key("share.auto.offset.reset"));
-        self.topic_with_loss(group, partition).is_some()
-            && (!has_start() || self.may_have_lost_position(group, partition, now))
+        self.topic_with_loss(group, partition)
+            .is_some_and(|(topic, _)| !has_start() || self.has_recent_loss(topic, self.seen_at(topic, now)))
     }
 
-    fn topic_with_loss(&self, group: &str, partition: GroupId) -> Option<&TopicRecord> {
+    fn topic_with_loss(&self, group: &str, partition: GroupId) -> Option<(&TopicRecord, &LostPositions)> {
         let partition = self.partitions.get(&partition)?;
         let topic = self.topics.get(&partition.topic)?;
         let lost = topic.lost_positions.as_ref()?;
         let coordinator = self.coordinator_number(CoordinatorKind::ConsumerGroups, group) as u32;
-        (partition.partition < lost.partitions && lost.coordinators.contains(&coordinator)).then_some(topic)
+        lost.coordinators.contains(&coordinator).then_some((topic, lost))
     }
 }

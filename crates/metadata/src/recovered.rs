@@ -190,7 +190,7 @@ impl Metadata {
             self.partitions.remove(&old.group);
             let siblings = match old.coordinates {
                 Some(kind) => self.coordinators.get_mut(&kind),
-                None => self.topics.get_mut(&old.topic).map(|topic| &mut topic.partitions),
+                None => self.topic_or_staged_mut(&old.topic).map(|topic| &mut topic.partitions),
             };
             if let Some(place) = siblings.and_then(|groups| groups.iter_mut().find(|known| **known == old.group)) {
                 *place = group;

@@ -6,7 +6,7 @@ use metadata::BackupChange::{Begin, End, Publish, Schedule, Stage};
 use metadata::BackupJobKind::{Restore, ScheduledBackup};
 use metadata::{
     BackupChange, BackupOutcome, BackupSchedule, Command, CommandEnvelope, CommandResult, KeyLife, Metadata,
-    RestorePart,
+    RestorePart, Survival,
 };
 use wire::Member;
 
@@ -89,6 +89,18 @@ fn a_cluster_that_came_into_use_meanwhile_gets_nothing() {
     assert!(state.partitions == partitions && state.vms.is_empty() && state.kv.key("old").is_none());
     assert!(state.volumes.values().all(|volume| volume.change() == Some(&compute::VolumeChange::Delete)));
     assert!(!accepts(&mut state, publish(job)) && state.backups.failed.is_none());
+}
+
+#[test]
+fn a_restore_whose_partitions_a_recovery_lost_leaves_none_behind() {
+    let mut state = cluster();
+    let (kept, job) = (state.partitions.keys().copied().collect(), stage(&mut state));
+    let recovery = base::RecoveryId([9; 16]);
+    let survival =
+        Survival { node: NODE, store: 5, recovery, kept: &kept, published: 0, read_beyond: &[].into(), now: Wall(0) };
+    let mut state = state.recovered(survival).0;
+    assert!(accepts(&mut state, End(job, BackupOutcome::Failed("its node is gone".into()))));
+    assert!(state.partitions.keys().eq(&kept));
 }
 
 #[test]

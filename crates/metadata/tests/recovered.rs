@@ -166,6 +166,13 @@ fn groups_may_have_had_positions_before_a_recovery_until_those_would_have_expire
     // A queue's positions would not have expired.
     let (partition, late) = (after.topics["a"].partitions[0], Wall(9).plus(after.offsets_retention()));
     assert!(after.queue_may_have_lost_position("a", partition, late));
+    let mut grown = after.clone();
+    grown.topics["a"].lost_positions.as_mut().unwrap().partitions = 0;
+    assert!(
+        grown.queue_may_have_lost_position("a", partition, Wall(10)),
+        "it would skip the records of an added partition"
+    );
+    assert!(!grown.may_have_lost_position("a", partition, Wall(10)));
     after.group_settings.insert("a".into(), [("share.auto.offset.reset".into(), "latest".into())].into());
     assert_eq!([Wall(10), late].map(|now| after.queue_may_have_lost_position("a", partition, now)), [true, false]);
     // The time that a topic spends in a backup does not count, but a doubt that had ended does not come back.

@@ -253,6 +253,7 @@ const OF_LINKS: &[Plant] = &[
     Plant::LinkMissesNewPartition,
     Plant::LinkTrustsCompactedEnd,
     Plant::LinkTrustsEqualEpoch,
+    Plant::LinkTrustsListOfGroups,
     Plant::LinkIgnoresEpochs,
     Plant::LinkPositionsEarly,
     Plant::LinkPromotedWithLag,

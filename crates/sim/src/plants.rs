@@ -137,7 +137,7 @@ pub fn own_checker(mistake: Mistake) -> Option<&'static str> {
         Plant::SnapshotPlacedApart => volumes::TOGETHER,
         Plant::StalledGuestMoved => volumes::STAYS_PUT,
         Plant::BackupUsesCondemnedChunks => backups::SOUND,
-        Plant::LinkForgetsLostPositions => links::POSITIONS,
+        Plant::LinkForgetsLostPositions | Plant::LinkTrustsListOfGroups => links::POSITIONS,
         Plant::RecoveryTrustsCoordinators => crate::recovery::RECOVERABLE,
         Plant::RevivalForgetsLostPositions => crate::revivals::NO_SKIP,
         Plant::BackupEndsAtLostObject => backups::SAVES_THE_REST,

@@ -42,8 +42,11 @@ const FAULTS_OF_0_4: [(Plant, u64); 31] = [
     (Plant::UnusedStoreKept, 1),
 ];
 
-const LOST_POSITIONS: [(Plant, u64); 3] = [
+/// Faults of backups, standbys, recoveries and revivals.
+const FAULTS_OF_RECOVERY: [(Plant, u64); 5] = [
+    (Plant::BackupUsesCondemnedChunks, 1),
     (Plant::LinkForgetsLostPositions, 2),
+    (Plant::LinkTrustsListOfGroups, 1),
     (Plant::RecoveryTrustsCoordinators, 3),
     (Plant::RevivalForgetsLostPositions, 154),
 ];
@@ -80,8 +83,8 @@ fn each_planted_fault_of_0_4_is_found() {
 
 #[test]
 #[ignore = "part of the sim suite"]
-fn each_planted_loss_of_positions_is_found() {
-    assert_found(&LOST_POSITIONS);
+fn each_planted_fault_of_recovery_is_found() {
+    assert_found(&FAULTS_OF_RECOVERY);
 }
 
 fn assert_found(plants: &[(Plant, u64)]) {

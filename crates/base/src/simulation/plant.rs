@@ -351,6 +351,8 @@ super::table! {
             "A backup relies on chunks that an interrupted deletion may still hit.",
         LinkForgetsLostPositions "link-forgets-lost-positions"
             "A link does not copy which groups have lost their positions in a recovery of its source.",
+        LinkTrustsListOfGroups "link-trusts-list-of-groups"
+            "A link is promoted without the groups of a coordinator that has no leader at its source.",
         BackupReusesOldSnapshot "backup-reuses-old-snapshot"
             "A backup saves a volume from the snapshot that an earlier backup left behind.",
         LinkCopiesAborted "link-copies-aborted"

@@ -16,8 +16,29 @@ use super::{Client, check};
 
 const GROUP_RESOURCE: i8 = 32;
 const SET_FOR_GROUP: i8 = 8;
+/// Kafka has 50 coordinators by default, and muster 16. The hashes of this many names reach them all.
+const PROBES: u32 = 200;
+
+fn probes() -> impl Iterator<Item = String> {
+    (0..PROBES).map(|number| format!("muster-link-{number:03}"))
+}
 
 impl Client {
+    /// Whether [`Client::groups`] reaches the leader of each coordinator. Brokers report no error for one without a leader. They
+    /// just do not list its groups.
+    ///
+    /// # Errors
+    /// If no broker answers.
+    pub async fn has_all_coordinators(&self) -> SourceResult<bool> {
+        let request = FindCoordinatorRequest::default().with_coordinator_keys(probes().map(Into::into).collect());
+        let found = self.ask_any(&request, 4).await?.coordinators;
+        Ok(found.iter().all(|it| match ResponseError::try_from_code(it.error_code) {
+            None => self.address(it.node_id.0).is_ok(),
+            // The user may be limited to some groups, and a muster below cluster version 3 has none.
+            Some(error) => matches!(error, ResponseError::GroupAuthorizationFailed | ResponseError::UnsupportedVersion),
+        }))
+    }
+
     /// The groups of each broker that the last [`Client::describe`] has listed.
     pub async fn groups(&self) -> Vec<SourceResult<Vec<SourceGroup>>> {
         let brokers = Vec::from_iter(self.brokers.lock().keys().copied());
@@ -137,5 +158,19 @@ impl Client {
             settings.extend(own.filter_map(|setting| Some((setting.name.to_string(), setting.value?.to_string()))));
         }
         Ok(Some(settings))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use itertools::Itertools;
+
+    #[test]
+    fn the_probes_reach_every_coordinator() {
+        let hash = |name: String| name.bytes().fold(0_i32, |hash, it| hash.wrapping_mul(31).wrapping_add(it.into()));
+        for count in [1, 3, base::limits::COORDINATOR_PARTITIONS, 25, 50] {
+            let reached = super::probes().map(|name| hash(name).unsigned_abs() % count).unique().count();
+            assert_eq!(reached, count as usize);
+        }
     }
 }

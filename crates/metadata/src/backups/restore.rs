@@ -122,6 +122,12 @@ impl Metadata {
         }
     }
 
+    /// The topic that partitions call by this `name`.
+    pub(crate) fn topic_or_staged_mut(&mut self, name: &str) -> Option<&mut TopicRecord> {
+        let Some(name) = name.strip_prefix(STAGED) else { return self.topics.get_mut(name) };
+        Arc::make_mut(&mut self.backups).job.as_mut()?.restoring.topics.iter_mut().find(|topic| topic.name == name)
+    }
+
     fn staged(&mut self) -> &mut Restoring {
         &mut Arc::make_mut(&mut self.backups).job.as_mut().expect("steps of ended jobs are refused").restoring
     }

@@ -77,6 +77,10 @@ impl workers::ports::Source for Source {
         self.client.settings(topics).await
     }
 
+    async fn has_all_coordinators(&self) -> SourceResult<bool> {
+        self.client.has_all_coordinators().await
+    }
+
     async fn groups(&self) -> Vec<SourceResult<Vec<SourceGroup>>> {
         self.client.groups().await
     }

@@ -34,6 +34,8 @@ const DRAINING_PATIENCE: Millis = Millis(10_000);
 const GROUPS_AT_ONCE: usize = 8;
 const REASONS_MAX: usize = 20;
 const REASON_COLUMNS_MAX: usize = 400;
+const NO_COORDINATOR: &str = "the source has no coordinator for some groups, so their positions cannot be copied; \
+    start its brokers that are down";
 
 pub(super) async fn run(link: Link) {
     if !link.record.phase.copies() {
@@ -54,6 +56,7 @@ pub(super) async fn run(link: Link) {
         held_at: Ages::default(),
         failing_since: None,
         readers: BTreeMap::new(),
+        has_seen_all_groups: false,
     };
     race(copy_definitions, controller.run()).await;
 }
@@ -88,6 +91,8 @@ struct Controller<'a> {
     failing_since: Option<Mono>,
     /// These groups have had positions in the link's topics.
     readers: BTreeMap<String, SourceGroup>,
+    /// The last round has met no failure with groups, so `readers` shows which ones the source leaves out.
+    has_seen_all_groups: bool,
 }
 
 impl Drop for Controller<'_> {
@@ -241,6 +246,14 @@ impl Controller<'_> {
     }
 
     async fn copy_groups(&mut self, state: &Metadata, ends: &MirrorEnds, is_final: bool, found: &mut Findings) {
+        let earlier_failures = found.failures.len();
+        if (is_final || !self.has_seen_all_groups) && !planted(Plant::LinkTrustsListOfGroups) {
+            match self.link.source.has_all_coordinators().await {
+                Ok(true) => {}
+                Ok(false) => found.failures.push(NO_COORDINATOR.into()),
+                Err(error) => found.failures.push(format!("groups: {error}")),
+            }
+        }
         let mut groups = Vec::new();
         for listed in self.link.source.groups().await {
             match listed {
@@ -283,6 +296,7 @@ impl Controller<'_> {
                 Err(failure) => found.failures.push(format!("group {:?}: {failure}", group.name)),
             }
         }
+        self.has_seen_all_groups = found.failures.len() == earlier_failures;
     }
 
     /// A group that nobody has joined consists only of its settings.

@@ -86,6 +86,13 @@ impl Link {
             }
             _ => state.check_collision(name).map_err(|error| obstacle(error.to_string()))?,
         }
+        if let Some(count) = here.map(|topic| topic.partitions.len()).filter(|it| *it > original.partitions.len()) {
+            return Err(obstacle(format!(
+                "the source has only {} of its {count} partitions; if that lasts, save the records of the others, then delete it \
+                 here to copy it again",
+                original.partitions.len()
+            )));
+        }
         let replication_factor = here.map_or(state.default_replication_factor(), |topic| topic.replication_factor);
         let replicas = replication_factor.map_or(ELASTIC_REPLICATION_FACTOR, usize::from).min(state.staying().count());
         let lost = news_of_lost_positions(here, settings)?;

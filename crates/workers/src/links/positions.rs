@@ -12,9 +12,6 @@ use stream::mirror::source::{Position, SourceGroup};
 use super::{ANSWER_WITHIN, Link, obstacle};
 use crate::{Failure, Result};
 
-/// A copied position never expires, because its group has no members here. This value tells it from those that consumers commit.
-const COPIED: Option<i64> = Some(i64::MAX - 1);
-
 /// The end of each mirror, by topic and partition.
 pub(super) type MirrorEnds = BTreeMap<(String, i32), i64>;
 
@@ -31,7 +28,7 @@ pub(super) enum Positions {
 /// A copy follows the source also backwards. A position that was committed here only moves forward.
 fn replaces(position: &Position, here: &CommittedOffset) -> bool {
     match here.expires {
-        COPIED => position.offset != here.offset || position.metadata != here.metadata,
+        CommittedOffset::COPIED => position.offset != here.offset || position.metadata != here.metadata,
         _ => position.offset > here.offset,
     }
 }
@@ -77,7 +74,7 @@ impl Link {
                 .filter(|it| it.topic_id == topic_id)
                 .and_then(|it| it.partitions.get(&position.partition));
             if known.is_none_or(|here| replaces(&position, here)) {
-                lacks_own |= known.is_none_or(|here| here.expires == COPIED);
+                lacks_own |= known.is_none_or(|here| here.expires == CommittedOffset::COPIED);
                 let Position { topic, partition, offset, metadata } = position;
                 let commit = commits.entry(topic.clone()).or_insert(TopicCommit {
                     topic,
@@ -87,7 +84,7 @@ impl Link {
                 let committed = self.context.now().wall.0;
                 commit.partitions.insert(
                     partition,
-                    CommittedOffset { offset, leader_epoch: -1, metadata, committed, expires: COPIED },
+                    CommittedOffset { offset, leader_epoch: -1, metadata, committed, expires: CommittedOffset::COPIED },
                 );
             }
         }

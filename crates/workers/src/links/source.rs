@@ -21,6 +21,8 @@ pub trait Source: Send + Sync {
     /// Describes these topics, or all. The other calls use the brokers that this has found.
     async fn describe(&self, topics: Option<&[String]>) -> SourceResult<SourceCluster>;
     async fn settings(&self, topics: &[String]) -> SourceResult<BTreeMap<String, SourceResult<Vec<SourceSetting>>>>;
+    /// Without that, [`Source::groups`] leaves groups out, and reports no error.
+    async fn has_all_coordinators(&self) -> SourceResult<bool>;
     /// Returns the answer of each broker.
     async fn groups(&self) -> Vec<SourceResult<Vec<SourceGroup>>>;
     /// With `stable`, it fails while a transaction is about to change one.

@@ -1,4 +1,4 @@
-//! Tells a group whose positions a recovery may have lost to begin at the oldest records, so that it skips none.
+//! Tells a group whose positions may be lost or outdated to go on at the oldest records, so that it skips none.
 
 use std::collections::BTreeMap;
 
@@ -52,6 +52,31 @@ pub(super) async fn fill(
         offsets.partitions.insert(index, start);
     }
     Ok(())
+}
+
+/// Raises each position in `found` that may be older than the group's last commit to the start of its partition. The records in
+/// between are deleted, perhaps because they were processed, and most consumers would jump from there to the end.
+///
+/// A partition that does not answer leaves its position as it is, so that it does not hold up the others.
+pub(super) async fn raise_outdated(call: &Call, view: &View, group: &str, found: &mut BTreeMap<String, TopicOffsets>) {
+    let now = Clock.now().wall;
+    let mut reads = Vec::new();
+    for (name, offsets) in found.iter_mut().filter(|(name, _)| view.caller.sees(ResourceType::Topic, name)) {
+        let Some(topic) = view.metadata.topics.get(name).filter(|it| it.topic_id == offsets.topic_id) else { continue };
+        for (index, position) in offsets.partitions.iter_mut().filter(|(_, it)| it.offset >= 0) {
+            let Ok(partition) = partition_of(topic, *index) else { continue };
+            let precedes_loss = topic.lost_positions.as_ref().is_some_and(|lost| position.committed <= lost.at.0)
+                && view.metadata.may_have_lost_position(group, partition, now);
+            if precedes_loss || position.expires == CommittedOffset::COPIED {
+                reads.push(async move {
+                    if let Some(start) = oldest(call, partition).await.ok().filter(|it| *it > position.offset) {
+                        (position.offset, position.leader_epoch) = (start, -1);
+                    }
+                });
+            }
+        }
+    }
+    stream::iter(reads).buffer_unordered(PARTITIONS_AT_ONCE).collect::<()>().await;
 }
 
 async fn oldest(call: &Call, partition: GroupId) -> Result<i64, Failure> {

@@ -178,7 +178,8 @@ impl Operator {
         let names =
             || self.client.with(|it| Vec::from_iter(it.store.names_in("backups").into_iter().map(str::to_owned)));
         for name in names() {
-            self.call(BackupAction::Delete(name)).await?;
+            // A deletion that fails is the one that may still arrive.
+            let _ = self.call(BackupAction::Delete(name)).await;
         }
         let name = self.create(false).await?.backup.unwrap_or_default().name;
         let verified = self.call(BackupAction::Verify(Some(name.clone()))).await;

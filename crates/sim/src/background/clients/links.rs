@@ -28,10 +28,11 @@ fn change(change: LinkChange) -> Command {
 
 pub async fn run(client: Client) {
     while !client.is_closing() {
+        let lacks_coordinator = client.chance(15);
         client.with(|outside| {
             let restarts = outside.source.restarts;
             let logs = vec![Log::default(), Log::default()];
-            outside.source = Kafka { logs, has_members: true, restarts, ..Kafka::default() };
+            outside.source = Kafka { logs, has_members: true, restarts, lacks_coordinator, ..Kafka::default() };
         });
         client
             .reach(|state| state.links.is_empty().then(|| change(LinkChange::Create(Box::default(), String::new()))))
@@ -44,6 +45,7 @@ pub async fn run(client: Client) {
             client.reach(|state| state.links[LINK].phase.copies().then(|| change(LinkChange::Promote { force }))).await;
         } else {
             match client.below(10) {
+                _ if lacks_coordinator => client.acted("sources without a coordinator"),
                 0..3 => truncate(&client).await,
                 3..6 => go_back(&client).await,
                 6..8 => queue::join(&client).await,
@@ -153,6 +155,9 @@ async fn promote(client: &Client) {
 async fn follow_advice(client: &Client, refusals: &[String]) {
     if refusals.iter().any(|reason| reason.contains(QUEUE) && reason.contains("members here")) {
         queue::leave(client).await;
+    }
+    if refusals.iter().any(|reason| reason.contains("no coordinator")) {
+        client.with(|outside| outside.source.lacks_coordinator = false);
     }
 }
 

@@ -31,6 +31,8 @@ pub struct Kafka {
     pub restarts: u64,
     /// A round over its groups takes longer than a promotion waits.
     pub is_slow: bool,
+    /// The coordinator of its groups has no leader.
+    pub lacks_coordinator: bool,
     /// It is a muster that a recovery has cost positions.
     pub lost_positions: Option<LostPositions>,
 }
@@ -209,6 +211,10 @@ impl workers::ports::Source for Source {
         self.ask(|kafka| [(TOPIC.into(), Ok(settings(kafka)))].into()).await
     }
 
+    async fn has_all_coordinators(&self) -> SourceResult<bool> {
+        self.ask(|kafka| !kafka.lacks_coordinator).await
+    }
+
     async fn groups(&self) -> Vec<SourceResult<Vec<SourceGroup>>> {
         let group = |kafka: &Kafka, name: &str| SourceGroup {
             name: name.into(),
@@ -216,7 +222,10 @@ impl workers::ports::Source for Source {
             has_members: kafka.has_members,
             is_share_group: name == QUEUE,
         };
-        vec![self.ask(|kafka| vec![group(kafka, GROUP), group(kafka, QUEUE)]).await]
+        let list = |kafka: &Kafka| {
+            [GROUP, QUEUE].into_iter().filter(|_| !kafka.lacks_coordinator).map(|name| group(kafka, name)).collect()
+        };
+        vec![self.ask(list).await]
     }
 
     async fn positions(&self, group: &SourceGroup, _: bool) -> SourceResult<Vec<Position>> {

@@ -2,6 +2,7 @@
 
 mod apache_kafka;
 mod failover;
+mod positions;
 mod standby;
 
 use std::net::SocketAddr;
