@@ -37,6 +37,8 @@ const LIST_GROUPS: &[Field] = &[always(Fixed(6)), always(StructArray(GROUP))];
 const GROUP: &[Field] = &[always(Text), always(Text), always(Text)];
 
 const FIND_COORDINATOR: &[Field] = &[always(Fixed(6)), always(Text), always(Fixed(4)), always(Text), always(Fixed(4))];
+const FIND_COORDINATORS: &[Field] = &[always(Fixed(4)), always(StructArray(COORDINATOR))];
+const COORDINATOR: &[Field] = &[always(Text), always(Fixed(4)), always(Text), always(Fixed(6)), always(Text)];
 
 const OFFSET_FETCH: &[Field] = &[always(Fixed(4)), always(StructArray(POSITIONS)), always(Fixed(2))];
 const POSITIONS: &[Field] = &[always(Text), always(StructArray(POSITION))];
@@ -93,6 +95,7 @@ fn layout(key: i16, version: i16) -> Option<(&'static [Field], bool)> {
         (ApiKey::DescribeConfigs, 2) => DESCRIBE_CONFIGS,
         (ApiKey::ListGroups, 4) => LIST_GROUPS,
         (ApiKey::FindCoordinator, 2) => FIND_COORDINATOR,
+        (ApiKey::FindCoordinator, 4) => FIND_COORDINATORS,
         (ApiKey::OffsetFetch, 7) => OFFSET_FETCH,
         (ApiKey::DescribeShareGroupOffsets, 0) => SHARE_GROUP_OFFSETS,
         (ApiKey::ListConfigResources, 1) => LIST_CONFIG_RESOURCES,
@@ -145,6 +148,7 @@ mod tests {
         compare::<DescribeConfigsRequest>(2);
         compare::<ListGroupsRequest>(4);
         compare::<FindCoordinatorRequest>(2);
+        compare::<FindCoordinatorRequest>(4);
         compare::<OffsetFetchRequest>(7);
         compare::<DescribeShareGroupOffsetsRequest>(0);
         compare::<ListConfigResourcesRequest>(1);

@@ -16,11 +16,12 @@ use super::{Client, check};
 
 const GROUP_RESOURCE: i8 = 32;
 const SET_FOR_GROUP: i8 = 8;
-/// Kafka has 50 coordinators by default, and muster 16. The hashes of this many names reach them all.
-const PROBES: u32 = 200;
+/// Kafka has 50 coordinators by default, and muster 16.
+const PROBES: usize = 200;
 
+/// These names have consecutive hashes, so each has another coordinator until all are reached.
 fn probes() -> impl Iterator<Item = String> {
-    (0..PROBES).map(|number| format!("muster-link-{number:03}"))
+    ('\u{100}'..).take(PROBES).map(|last| format!("muster-link-{last}"))
 }
 
 impl Client {
@@ -167,8 +168,9 @@ mod tests {
 
     #[test]
     fn the_probes_reach_every_coordinator() {
-        let hash = |name: String| name.bytes().fold(0_i32, |hash, it| hash.wrapping_mul(31).wrapping_add(it.into()));
-        for count in [1, 3, base::limits::COORDINATOR_PARTITIONS, 25, 50] {
+        let hash =
+            |name: String| name.encode_utf16().fold(0_i32, |hash, it| hash.wrapping_mul(31).wrapping_add(it.into()));
+        for count in 1..=super::PROBES as u32 {
             let reached = super::probes().map(|name| hash(name).unsigned_abs() % count).unique().count();
             assert_eq!(reached, count as usize);
         }

@@ -1,4 +1,4 @@
-//! The client with which a link reads another cluster. It changes nothing there, and leaves all decisions to the link's workers.
+//! The client with which a link reads another cluster. It only reads, and leaves all decisions to the link's workers.
 //!
 //! Each request has one version, which Apache Kafka serves from 3.1 on. No client library is used, because those decode
 //! batches into records and hide leader epochs.

@@ -126,23 +126,13 @@ impl Backups {
                     progress.note(format!("group {group:?} has members, so it got no offsets in {}", staged.name));
                     continue;
                 }
-                let mut passed = 0_u64;
                 let partitions = offsets.iter().filter_map(|(number, (offset, metadata))| {
-                    let partition = saved.partitions.get(usize::try_from(*number).ok()?)?;
-                    let expires = (metadata == crate::each::OFFSET_NOTE).then_some(i64::MAX);
                     // A consumer of uncommitted records may have been further than the backup.
-                    let (offset, metadata) = (partition.end.min(*offset), metadata.clone());
-                    let mut position = CommittedOffset { offset, leader_epoch: -1, metadata, committed, expires };
-                    // Records may have been deleted between the saving of the offsets and of the topic. Queues and jobs then go
-                    // on at the start by themselves, but most consumers would jump to the end.
-                    if (0..partition.start).contains(&offset)
-                        && expires.is_none()
-                        && position.finished_ahead().is_none()
-                    {
-                        passed = passed.saturating_add(partition.start.abs_diff(offset));
-                        position.offset = partition.start;
-                    }
-                    Some((*number, position))
+                    let offset = saved.partitions.get(usize::try_from(*number).ok()?)?.end.min(*offset);
+                    let expires =
+                        if metadata == crate::each::OFFSET_NOTE { Some(i64::MAX) } else { CommittedOffset::COPIED };
+                    let metadata = metadata.clone();
+                    Some((*number, CommittedOffset { offset, leader_epoch: -1, metadata, committed, expires }))
                 });
                 let commit = TopicCommit {
                     topic: staged.name.clone(),
@@ -150,13 +140,6 @@ impl Backups {
                     partitions: partitions.collect(),
                 };
                 commits.entry(group).or_default().push(commit);
-                if passed > 0 {
-                    progress.note(format!(
-                        "group {group:?} continues at the oldest records of {}: {passed} offsets after its saved position were \
-                         deleted before the topic was saved",
-                        staged.name
-                    ));
-                }
             }
         }
         if !commits.is_empty() {

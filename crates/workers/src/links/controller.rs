@@ -35,7 +35,7 @@ const GROUPS_AT_ONCE: usize = 8;
 const REASONS_MAX: usize = 20;
 const REASON_COLUMNS_MAX: usize = 400;
 const NO_COORDINATOR: &str = "the source has no coordinator for some groups, so their positions cannot be copied; \
-    start its brokers that are down";
+    start its brokers that are down, or lower its offsets.topic.replication.factor if it has too few";
 
 pub(super) async fn run(link: Link) {
     if !link.record.phase.copies() {

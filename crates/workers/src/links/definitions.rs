@@ -86,28 +86,23 @@ impl Link {
             }
             _ => state.check_collision(name).map_err(|error| obstacle(error.to_string()))?,
         }
-        if let Some(count) = here.map(|topic| topic.partitions.len()).filter(|it| *it > original.partitions.len()) {
-            return Err(obstacle(format!(
-                "the source has only {} of its {count} partitions; if that lasts, save the records of the others, then delete it \
-                 here to copy it again",
-                original.partitions.len()
-            )));
-        }
         let replication_factor = here.map_or(state.default_replication_factor(), |topic| topic.replication_factor);
         let replicas = replication_factor.map_or(ELASTIC_REPLICATION_FACTOR, usize::from).min(state.staying().count());
         let lost = news_of_lost_positions(here, settings)?;
         let settings = changed_settings(&state, name, settings, replicas)?;
-        let is_whole = here.is_some_and(|topic| topic.partitions.len() >= original.partitions.len());
+        let (count_here, count_there) = (here.map_or(0, |topic| topic.partitions.len()), original.partitions.len());
+        let is_whole = here.is_some() && count_here >= count_there;
         // The records are copied in any case, but only a forced promotion does without the rest.
         let (lost_positions, outcome) = match lost {
             Some(_) if state.cluster_version < base::ClusterVersion::V6 => (None, Err(obstacle(NEEDS_UPGRADE))),
+            lost if count_here > count_there => (lost, Err(lost_partitions(count_here, count_there))),
             lost => (lost, Ok(())),
         };
         if is_whole && settings.is_empty() && lost_positions.is_none() {
             return outcome;
         }
         let partitions =
-            topic::check_partitions(original.partitions.len() as i64).map_err(|error| obstacle(error.to_string()))?;
+            topic::check_partitions(count_there.max(count_here) as i64).map_err(|error| obstacle(error.to_string()))?;
         let epoch = original.partitions.iter().map(|it| it.epoch.unsigned_abs()).max().unwrap_or(0);
         let epoch_base = (epoch + EPOCHS_AHEAD).min(EPOCH_BASE_MAX);
         let copy = TopicCopy {
@@ -185,6 +180,13 @@ fn is_of_moved_application<'a>(
         ResourceType::Topic => covers(acl, own) && !covers(acl, linked) && !stays(&acl.user),
         _ => moved.contains(&acl.user) && !stays(&acl.user),
     }
+}
+
+fn lost_partitions(here: usize, there: usize) -> crate::Failure {
+    obstacle(format!(
+        "the source has only {there} of its {here} partitions; if that lasts, save the records of the others, then delete it here \
+         to copy it again"
+    ))
 }
 
 /// Reads the source's mark for lost positions. Returns `None` if it has none, or if the topic here has the same already.

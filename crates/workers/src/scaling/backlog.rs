@@ -133,7 +133,9 @@ impl<'a> Backlog<'a> {
         for Position { topic, partition, committed, unread } in &self.positions {
             let offset = match committed {
                 // A replica that is still stopping may commit once more.
-                Some(committed) if has_replicas || committed.expires == NEVER => continue,
+                Some(committed) if has_replicas || [NEVER, CommittedOffset::COPIED].contains(&committed.expires) => {
+                    continue;
+                }
                 Some(committed) => CommittedOffset { expires: NEVER, ..committed.clone() },
                 None => CommittedOffset {
                     offset: unread.map_or(0, |it| it.first),

@@ -17,11 +17,23 @@ use crate::topics::{View, partition_of};
 const PARTITIONS_AT_ONCE: usize = 32;
 const ANSWER_WITHIN: Millis = Millis(3_000);
 
-/// Adds the oldest offset to `found` for each `wanted` partition in which the group may have lost its position.
+/// Makes the positions in `found` safe to continue from.
 ///
 /// # Errors
-/// If such a partition does not answer. Clients then ask again.
-pub(super) async fn fill(
+/// If a partition whose position is in doubt does not answer. Clients then ask again.
+pub(super) async fn amend(
+    call: &Call,
+    view: &View,
+    group: &str,
+    wanted: &BTreeMap<String, Vec<i32>>,
+    found: &mut BTreeMap<String, TopicOffsets>,
+) -> Result<(), Failure> {
+    raise_outdated(call, view, group, found).await?;
+    fill(call, view, group, wanted, found).await
+}
+
+/// Adds the oldest offset to `found` for each `wanted` partition in which the group may have lost its position.
+async fn fill(
     call: &Call,
     view: &View,
     group: &str,
@@ -56,9 +68,12 @@ pub(super) async fn fill(
 
 /// Raises each position in `found` that may be older than the group's last commit to the start of its partition. The records in
 /// between are deleted, perhaps because they were processed, and most consumers would jump from there to the end.
-///
-/// A partition that does not answer leaves its position as it is, so that it does not hold up the others.
-pub(super) async fn raise_outdated(call: &Call, view: &View, group: &str, found: &mut BTreeMap<String, TopicOffsets>) {
+async fn raise_outdated(
+    call: &Call,
+    view: &View,
+    group: &str,
+    found: &mut BTreeMap<String, TopicOffsets>,
+) -> Result<(), Failure> {
     let now = Clock.now().wall;
     let mut reads = Vec::new();
     for (name, offsets) in found.iter_mut().filter(|(name, _)| view.caller.sees(ResourceType::Topic, name)) {
@@ -69,14 +84,16 @@ pub(super) async fn raise_outdated(call: &Call, view: &View, group: &str, found:
                 && view.metadata.may_have_lost_position(group, partition, now);
             if precedes_loss || position.expires == CommittedOffset::COPIED {
                 reads.push(async move {
-                    if let Some(start) = oldest(call, partition).await.ok().filter(|it| *it > position.offset) {
+                    let start = oldest(call, partition).await?;
+                    if start > position.offset {
                         (position.offset, position.leader_epoch) = (start, -1);
                     }
+                    Ok(())
                 });
             }
         }
     }
-    stream::iter(reads).buffer_unordered(PARTITIONS_AT_ONCE).collect::<()>().await;
+    stream::iter(reads).buffer_unordered(PARTITIONS_AT_ONCE).try_collect().await
 }
 
 async fn oldest(call: &Call, partition: GroupId) -> Result<i64, Failure> {

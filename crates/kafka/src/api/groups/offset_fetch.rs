@@ -84,11 +84,9 @@ async fn look_up(
     }
     if let Ok(GroupsReply::Offsets(found) | GroupsReply::StableOffsets { offsets: found, .. }) = &mut answer
         && let Some(wanted) = &wanted
+        && let Err(failure) = lost_positions::amend(call, &view, &group_id, wanted, found).await
     {
-        lost_positions::raise_outdated(call, &view, &group_id, found).await;
-        if let Err(failure) = lost_positions::fill(call, &view, &group_id, wanted, found).await {
-            answer = Err(failure);
-        }
+        answer = Err(failure);
     }
     let error = match answer {
         Ok(GroupsReply::Offsets(found)) => return response.with_topics(describe(&view, wanted, found)),

@@ -58,8 +58,9 @@ fn an_outdated_position_below_the_start_continues_at_the_oldest_record() {
         shell.run("muster link promote old --force; muster backup create --store $PWD/store")?;
         shell.says("kcat -b $NEW -q -e -f '%o ' -G billing orders", "6 7 8 ")?;
 
-        shell.says("muster backup restore latest --store $PWD/store --topic orders --as again 2>&1", "4 offsets")?;
-        shell.says("kcat -b $NEW -q -e -f '%o ' -G billing again", "6 7 8 ")?;
+        shell.run("muster backup restore latest --store $PWD/store --topic orders --as again")?;
+        shell.says("client $NEW position billing again", "at 6.")?;
+        shell.says("client $NEW trim again 7; kcat -b $NEW -q -e -f '%o ' -G billing again", "7 8 ")?;
 
         shell.run(&format!("muster recover --data-dir {:?} --yes", old.data_dir))?;
         old.start(&Start::Up)?;
