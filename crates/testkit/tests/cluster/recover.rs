@@ -10,7 +10,7 @@ use testkit::{Cluster, Finished, Folder, Node, Start, muster_binary, wait_until}
 
 use crate::kv::{put, said};
 use crate::support::{
-    PATIENCE, borrowed, ensure_exactly, numbered, produce_to_each, wait_caught_up, wait_tolerant, wait_voters,
+    PATIENCE, borrowed, ensure_exactly, groups, numbered, produce_to_each, wait_caught_up, wait_tolerant, wait_voters,
 };
 
 pub fn recover(data_dir: &Path, arguments: &[&str]) -> anyhow::Result<Finished> {
@@ -305,14 +305,20 @@ fn groups_that_a_revival_or_an_incomplete_backup_lacks_skip_no_records() {
         shell.run("muster topic create orders --replication-factor 5; seq 5 | kcat -b $KAFKA -P -t orders")?;
         let back_up = "muster backup create --store $PWD/backups --keep 1";
         shell.run(&format!("muster group reset other --topic orders --to 5; {back_up}"))?;
-        wait_caught_up(&cluster, "node2")?;
-        cluster.nodes[1].kill()?;
+        let holders = groups(&cluster.nodes[0])?.remove("consumer groups/0").context("no coordinator")?;
+        let (holders, others): (Vec<_>, Vec<_>) =
+            (0..5).partition(|it| holders.iter().any(|replica| replica.node == cluster.nodes[*it].name));
+        let [behind, first, second] = holders[..] else { anyhow::bail!("the coordinator is on {holders:?}") };
+        let shell = shell_of(&cluster.nodes[others[0]])
+            .with(&format!("FIRST={}; SECOND={}", cluster.nodes[first].name, cluster.nodes[second].name));
+        wait_caught_up(&cluster, &cluster.nodes[behind].name)?;
+        cluster.nodes[behind].kill()?;
         shell
             .soon_says("for letter in $LETTERS; do muster group reset group-$letter --topic orders --to 3; done", "")?;
-        cluster.nodes[0].kill()?;
-        cluster.nodes[2].kill()?;
-        cluster.nodes[1].start(&Start::Up)?;
-        shell.soon_says("muster node remove node1; muster node remove node3", "")?;
+        cluster.nodes[first].kill()?;
+        cluster.nodes[second].kill()?;
+        cluster.nodes[behind].start(&Start::Up)?;
+        shell.soon_says("muster node remove $FIRST; muster node remove $SECOND", "")?;
 
         shell.fails(back_up, "the positions of some groups")?;
         let mut restored = Node::new("restored", folder.path())?;
@@ -321,9 +327,9 @@ fn groups_that_a_revival_or_an_incomplete_backup_lacks_skip_no_records() {
         shell_of(&restored).run("muster backup restore latest --store $PWD/backups")?;
         shell_of(&restored).says(distinct, oldest_and_committed)?;
 
-        shell.soon_says("muster node remove node1 --allow-data-loss; muster node wait node1", "has left")?;
+        shell.soon_says("muster node remove $FIRST --allow-data-loss; muster node wait $FIRST", "has left")?;
         shell.soon_says(distinct, oldest_and_committed)?;
-        // The complete backup from before the revival stays, beside the newest.
-        shell.soon_says(&format!("{back_up}; echo \"$(ls backups/backups | wc -l) are kept\""), "2 are kept")
+        // The complete and the incomplete backup from before the revival stay, beside the newest.
+        shell.soon_says(&format!("{back_up}; echo \"$(ls backups/backups | wc -l) are kept\""), "3 are kept")
     });
 }
