@@ -60,6 +60,8 @@ struct LocalVm {
 pub struct Reconciler {
     local: BTreeMap<VmId, LocalVm>,
     pub leases: HeldLeases,
+    /// A report of this node's earlier process may still be committed. It could end the very start that this one would repeat.
+    pub holds_starts: bool,
     /// Restarts that wait, and until when.
     pauses: BTreeMap<StartId, Mono>,
     wake_at: Option<Mono>,
@@ -203,7 +205,7 @@ impl Reconciler {
             VmDesired::Running => match (vm.phase, local.map(|local| local.state)) {
                 (VmPhase::Starting | VmPhase::Restarting, None | Some(LocalState::Down)) if !current => {
                     let pause_ends = *self.pauses.entry(vm.start_id()).or_insert(now.plus(vm.restart_pause()));
-                    let lease = self.leases.of(vm, now).filter(|_| pause_ends <= now)?;
+                    let lease = self.leases.of(vm, now).filter(|_| pause_ends <= now && !self.holds_starts)?;
                     if lease == VmLease::Unlimited {
                         self.unlimited.insert(vm.start_id());
                     }
@@ -302,6 +304,17 @@ mod tests {
         let report = VmReport { vm: vm.id, epoch: VmEpoch(1), incarnation: VmIncarnation(incarnation), event };
         reconciler.reported(&report);
         lifecycle::report(vm, NodeId(1), &report, Wall(1));
+    }
+
+    #[test]
+    fn a_start_waits_until_the_earlier_process_can_report_no_more() {
+        let (mut reconciler, vm) = (Reconciler { holds_starts: true, ..Reconciler::default() }, assigned());
+        assert_eq!(reconciler.reconcile(NodeId(1), [&vm].into_iter(), Mono(0)), []);
+        reconciler.holds_starts = false;
+        assert_eq!(
+            reconciler.reconcile(NodeId(1), [&vm].into_iter(), Mono(0)),
+            [Step::Act(VmAction::Start(start(&vm, VmLease::Unlimited)))]
+        );
     }
 
     #[test]

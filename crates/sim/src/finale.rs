@@ -53,8 +53,9 @@ pub struct Finale {
     quiet_since: Option<Nanos>,
     /// No change of leaders is excused after this.
     disturbed_until: Nanos,
-    /// The terms of groups that have no reason to change leaders any more, as of when that was seen first.
-    terms: BTreeMap<GroupId, u64>,
+    /// The terms of groups that have no reason to change leaders any more, as of when that was seen first, with the node of
+    /// each one's first replica.
+    terms: BTreeMap<GroupId, (u64, Option<NodeId>)>,
     /// Since when all nodes are equal.
     equal_since: Option<Nanos>,
     /// The ends of the logs at the last look at nodes that were equal, and at how many looks they were others than before.
@@ -194,8 +195,11 @@ impl World {
     /// have to follow.)
     fn watch_terms(&mut self) {
         let elections = &self.checks.elections;
-        let risen = self.finale.terms.iter().find(|(group, term)| elections.term_of(**group) != **term);
-        if let Some((group, term)) = risen.map(|(group, term)| (*group, *term)) {
+        let home = |group: &GroupId| Some(self.checks.commands.last()?.partitions.get(group)?.replicas.first()?.node);
+        // A replica that is lost may be replaced only now, when a disk has room again. Its successor then takes over.
+        self.finale.terms.retain(|group, (_, known)| home(group) == *known);
+        let risen = self.finale.terms.iter().find(|(group, (term, _))| elections.term_of(**group) != *term);
+        if let Some((group, term)) = risen.map(|(group, (term, _))| (*group, *term)) {
             let now = elections.term_of(group);
             let what =
                 format!("group {group} was in term {term}, is in {now}, and nothing is wrong: {}", self.describe());
@@ -209,7 +213,7 @@ impl World {
         let strays = self.strays();
         let groups = state.into_iter().flat_map(|state| state.partitions.keys()).chain([&GroupId::META]);
         let stay = groups.filter(|group| strays.get(group).is_none_or(|(_, home)| self.is_retired(*home)));
-        let terms: Vec<_> = stay.map(|group| (*group, elections.term_of(*group))).collect();
+        let terms: Vec<_> = stay.map(|group| (*group, (elections.term_of(*group), home(group)))).collect();
         for (group, term) in terms {
             self.finale.terms.entry(group).or_insert(term);
         }

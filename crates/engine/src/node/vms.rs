@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use base::simulation::{Mark, Plant, mark, planted};
 use base::{ErrorCode, GroupId, Millis, Mono, VmId};
 use compute::{Fencing, Reconciler, Step, VmAction, VmLease, VmRecord, VmReport, VmReportEvent};
-use metadata::{Command, CommandResult};
+use metadata::{Command, CommandResult, SessionRecord};
 
 use crate::machines::Subset;
 use crate::origin::Internal;
@@ -35,6 +35,8 @@ pub(crate) struct VmSide {
     /// The time of the next try, after a report has failed (a full disk, a deadline).
     retry_at: Option<Mono>,
     current: Current,
+    /// The tables have shown this process's session, which ends those of the earlier ones.
+    has_session: bool,
     dirty: bool,
     reconciled: u64,
     /// The VMs that are assigned or moving to this node.
@@ -102,6 +104,9 @@ impl VmSide {
     }
 
     fn reconcile(&mut self, view: &View<'_>, actions: &mut Vec<Action>) {
+        let is_own = |it: &SessionRecord| (it.node, it.incarnation) == (view.me(), view.config.incarnation);
+        self.has_session = self.has_session || view.metadata.sessions.values().any(is_own);
+        self.reconciler.holds_starts = !self.has_session && !planted(Plant::StaleTablesActedOn);
         for step in self.reconciler.reconcile(view.me(), self.own.values(), view.now.mono) {
             match step {
                 Step::Act(action) => actions.push(Action::Effect(Effect::Vm(action))),
