@@ -114,8 +114,8 @@ impl VmSide {
                 Step::Report(_) => {}
             }
         }
-        // A deadline must hold for as long as its confirmation can still be committed.
-        if self.reports.iter().all(|report| report.event != VmReportEvent::Fenced) {
+        // A deadline must hold for as long as its confirmation can still be committed, also one of an earlier process.
+        if self.has_session && self.reports.iter().all(|report| report.event != VmReportEvent::Fenced) {
             let lifted = self.reconciler.lift_deadlines(view.me(), self.own.values());
             actions.extend(lifted.into_iter().map(|action| Action::Effect(Effect::Vm(action))));
         }

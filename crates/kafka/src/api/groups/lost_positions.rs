@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use auth::acl::ResourceType;
-use base::{GroupId, Millis};
+use base::{GroupId, Millis, Wall};
 use coordinator::{CommittedOffset, GroupError, TopicOffsets};
 use engine::{ReadPartition, Reply, Request, Target};
 use futures::{StreamExt, TryStreamExt, stream};
@@ -84,9 +84,13 @@ async fn raise_outdated(
                 && view.metadata.may_have_lost_position(group, partition, now);
             if precedes_loss || position.expires == CommittedOffset::COPIED {
                 reads.push(async move {
-                    let start = oldest(call, partition).await?;
-                    if start > position.offset {
-                        (position.offset, position.leader_epoch) = (start, -1);
+                    match oldest(call, partition).await {
+                        Ok(start) if start > position.offset => (position.offset, position.leader_epoch) = (start, -1),
+                        // An idle partition keeps its copied position for good, and must not hold up the others for that long.
+                        Err(failure) if now < Wall(position.committed).plus(view.metadata.offsets_retention()) => {
+                            return Err(failure);
+                        }
+                        _ => {}
                     }
                     Ok(())
                 });
