@@ -324,7 +324,11 @@ impl Operator<'_> {
         self.client.with(|outside| outside.awaited.insert(SOUND_ONES_STAY, format!("node {full} keeps its replica")));
         let stays = |node| record(&self.client.state(), group).replica_on(node).is_some_and(|it| !it.retired);
         while stays(full) {
-            let lost = replicas.iter().find(|sound| !stays(sound.node));
+            // The balancer may exchange a sound replica for a new one at any time.
+            let current = record(&self.client.state(), group).replicas;
+            let is_new = |node| node != full && replicas.iter().all(|sound| sound.node != node);
+            let successors = current.iter().filter(|it| it.voter && !it.retired && is_new(it.node)).count();
+            let lost = replicas.iter().filter(|sound| !stays(sound.node)).nth(successors);
             let verdict = lost.map_or(Ok(()), |it| Err(format!("{it:?} goes before the full one on node {full}")));
             self.client.with(|outside| outside.check(SOUND_ONES_STAY, verdict));
             self.client.pause(3, 3).await;
