@@ -10,45 +10,44 @@ const RUNS_MAX: usize = 100;
 /// Each search begins at a seed that has shown the mistake before.
 const FAULTS_OF_0_4: [(Plant, u64); 31] = [
     (Plant::AilingReplicaKept, 7),
-    (Plant::BackupEndsAtLostObject, 190),
+    (Plant::BackupEndsAtLostObject, 252),
     (Plant::ClustersShareProducerIds, 2),
     (Plant::CopyIgnoresRoom, 7),
     (Plant::DrainTakesSilenceAsFinal, 13213),
     (Plant::FailedReplicaRetiredUnseen, 7),
     (Plant::FullMajorityDropsWrites, 16),
     (Plant::LinkDropsShareGroups, 2),
-    (Plant::LinkIgnoresRefusedPositions, 42),
-    (Plant::LinkMissesNewPartition, 42),
-    (Plant::LinkTrustsCompactedEnd, 103),
-    (Plant::LinkTrustsEqualEpoch, 55),
+    (Plant::LinkIgnoresRefusedPositions, 71),
+    (Plant::LinkMissesNewPartition, 43),
+    (Plant::LinkTrustsCompactedEnd, 201),
+    (Plant::LinkTrustsEqualEpoch, 68),
     (Plant::LostMajorityNeverRevived, 154),
     (Plant::MissingIndexNotRebuilt, 33),
-    (Plant::OutdatedImageOpened, 682),
+    (Plant::OutdatedImageOpened, 734),
     (Plant::PlacementIgnoresConditions, 11),
     (Plant::PlannersIgnoreStore, 904),
-    (Plant::ReplacedRunsUnnamed, 219),
+    (Plant::ReplacedRunsUnnamed, 471),
     (Plant::ReplicasLeaveBeforeGuests, 7),
     (Plant::ReserveNeverLent, 7),
-    (Plant::ShareMissesInSilence, 573),
+    (Plant::ShareMissesInSilence, 857),
     (Plant::SnapshotPlacedApart, 7),
     (Plant::SpareRetiredUnseen, 16),
     (Plant::StalledGuestMoved, 7),
     (Plant::SurvivorWaitsForRemoved, 137),
-    (Plant::TierCopyForgottenWithTopic, 17),
-    (Plant::TierForgetsIdFile, 53),
-    (Plant::TierOffloadsAltered, 30),
+    (Plant::TierCopyForgottenWithTopic, 23),
+    (Plant::TierForgetsIdFile, 68),
+    (Plant::TierOffloadsAltered, 46),
     (Plant::TierOffloadsUnseen, 23),
-    (Plant::TierTakesNewerForOrphans, 47),
+    (Plant::TierTakesNewerForOrphans, 75),
     (Plant::UnusedStoreKept, 1),
 ];
 
-/// Faults of backups, standbys, recoveries and revivals.
-const FAULTS_OF_RECOVERY: [(Plant, u64); 5] = [
-    (Plant::BackupUsesCondemnedChunks, 1),
-    (Plant::LinkForgetsLostPositions, 2),
-    (Plant::LinkTrustsListOfGroups, 1),
+/// Faults of standbys and recoveries. The swarm rarely shows `BackupUsesCondemnedChunks` and `RevivalForgetsLostPositions`, so only
+/// the suite `plants` looks for those.
+const FAULTS_OF_RECOVERY: [(Plant, u64); 3] = [
+    (Plant::LinkForgetsLostPositions, 15),
+    (Plant::LinkTrustsListOfGroups, 17),
     (Plant::RecoveryTrustsCoordinators, 3),
-    (Plant::RevivalForgetsLostPositions, 154),
 ];
 
 /// Whether a run has the workloads, faults and nodes with which the mistake is usually hunted. Other runs rarely show it.
