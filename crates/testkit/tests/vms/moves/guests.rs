@@ -10,6 +10,7 @@ use anyhow::{Context, Result, ensure};
 use testkit::{Cluster, Folder, Node, Shell, Signal, Start, holds_for, wait_until};
 
 use super::{READER, begin_slow_move, ensure_only_on, ensure_undisturbed, shell, start_writer};
+use crate::disks::LIMIT;
 use crate::witness::{PATIENCE, Witness, console_ticks, isolated, scenario};
 
 #[test]
@@ -152,7 +153,8 @@ fn halt_between_hosts(folder: &Folder, witness: &Witness) -> Result<(Cluster, Sh
     )?;
     begin_slow_move(&shell, "node3")?;
     MAJORITY.into_iter().try_for_each(|place| cluster.nodes[place].signal(Signal::Stop))?;
-    shell.soon_says("ls node2/vms/*/halted && test -s node3/vms/*/network.legacy && echo both wait", "both wait")?;
+    // On a busy host, the copy ends only when it accepts its longest pause, which takes minutes at this rate.
+    wait_until(LIMIT, "both hosts wait", || shell.run("ls node2/vms/*/halted && test -s node3/vms/*/network.legacy"))?;
     Ok((cluster, shell))
 }
 

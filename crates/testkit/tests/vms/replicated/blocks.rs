@@ -99,6 +99,8 @@ fn a_full_or_stuck_disk_of_one_replica_disturbs_nothing_else() {
         let link = format!("V={}/volumes; rm -rf $V; ln -s $PWD/disk $V", cluster.nodes[1].data_dir.display());
         Shell::new(folder, &cluster.nodes[0]).run(&format!("{link}; muster topic create orders --partitions 3"))?;
         let shell = with_folders(&export(folder, &cluster, "64M")?, &cluster)?;
+        // The balancer would hand a group over, which raises its term too.
+        shell.run("muster cluster configure --config balance.enable=false")?;
         let terms = cluster.nodes[0].terms()?;
         let serve = |trouble| {
             shell.run(&format!("{FILL}; {FILL}; {COMPARE}"))?;
