@@ -57,9 +57,10 @@ impl Hunt {
 
 /// Mistakes in the product's code that are hard to find: most show only after more than 100 seeds, some after
 /// fewer as long as runs are drawn as they are.
-const RARE: [Plant; 18] = [
+const RARE: [Plant; 19] = [
     Plant::BackupUsesCondemnedChunks,
     Plant::DamagedReadPassed,
+    Plant::OffsetsWithoutTombstones,
     Plant::OnceForgotten,
     Plant::OldCheckpointRemovedEarly,
     Plant::UncertainNotRewritten,
