@@ -18,6 +18,8 @@ use crate::{Facts, authority_remedy, expiry, workloads};
 const SUMMARY_COLUMNS_MAX: usize = 512;
 const MISSED_SHOWN_FOR: base::Millis = base::Millis(24 * 3_600_000);
 pub const DISK_REMEDY: &str = "shorten the retention of topics, delete what is not needed, or enlarge the disk";
+pub const LOCAL_BACKUPS_REMEDY: &str = "schedule them to S3, or mount a network share there; if you copy them off the host \
+                                        yourself, run `muster cluster configure --config backup.local.alert=false`";
 pub(crate) const CHECKS: &[fn(&Facts<'_>) -> Vec<Alert>] = &[
     unreachable_nodes,
     filling_disks,
@@ -27,6 +29,7 @@ pub(crate) const CHECKS: &[fn(&Facts<'_>) -> Vec<Alert>] = &[
     failed_backup,
     incomplete_backup,
     overdue_backup,
+    backups_on_own_disk,
     workloads::vms_down,
     workloads::apps_down,
     workloads::failed_jobs,
@@ -140,6 +143,30 @@ fn wrong_clocks(facts: &Facts<'_>) -> Vec<Alert> {
         Some(Alert { reported_by: Some(*node), ..alert("clock_skew", &name, Warning, &summary, remedy) })
     };
     facts.reports.iter().filter_map(one).collect()
+}
+
+fn backups_on_own_disk(facts: &Facts<'_>) -> Vec<Alert> {
+    let Some((node, summary)) = local_backups(facts.metadata) else { return Vec::new() };
+    let is_local = facts.reports.get(&node).is_some_and(|report| report.has_backups_on_own_disk == Some(true));
+    let local = alert("backup_on_own_disk", "cluster", Warning, &summary, LOCAL_BACKUPS_REMEDY);
+    Vec::from_iter(is_local.then_some(Alert { reported_by: Some(node), ..local }))
+}
+
+/// The node with the directory of the scheduled backups, and what to say if that is on its own disk.
+#[must_use]
+pub fn local_backups(metadata: &metadata::Metadata) -> Option<(base::NodeId, String)> {
+    // Before that version, the alert could not be switched off.
+    let is_wanted = metadata.cluster_version >= base::ClusterVersion::V6
+        && metadata.cluster_setting(metadata::cluster_settings::BACKUP_LOCAL_ALERT).unwrap_or(true);
+    let schedule = metadata.backups.schedule.as_ref().filter(|_| is_wanted)?;
+    let name = node_name(metadata, schedule.node?);
+    Some((
+        schedule.node?,
+        format!(
+            "the scheduled backups are in {} on the own disk of {name}, and are lost with that host",
+            schedule.store
+        ),
+    ))
 }
 
 fn incomplete_backup(facts: &Facts<'_>) -> Vec<Alert> {

@@ -21,6 +21,6 @@ mod workloads;
 pub use self::certificates::{authority_remedy, expiry};
 pub use self::facts::Facts;
 pub use self::jobs::job_problem;
-pub use self::kinds::DISK_REMEDY;
+pub use self::kinds::{DISK_REMEDY, LOCAL_BACKUPS_REMEDY, local_backups};
 pub use self::volumes::{ReplicaState, Sighting, VolumeProblem};
 pub use self::watch::AlertWatch;

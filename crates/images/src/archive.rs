@@ -20,9 +20,9 @@ pub(crate) struct Parts {
 
 /// An entry of Docker's `manifest.json`.
 #[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
 struct Saved {
     config: String,
+    #[serde(rename = "repotags")]
     repo_tags: Option<Vec<String>>,
     layers: Vec<String>,
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use compute::{HealthCheck, ImageConfig};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use sha2::{Digest, Sha256, Sha512};
 
 use crate::error::{Error, Result, invalid, quoted};
@@ -89,20 +90,21 @@ struct RootFs {
 }
 
 #[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase")]
 struct Defaults {
     entrypoint: Option<Vec<String>>,
     cmd: Option<Vec<String>>,
     env: Option<Vec<String>>,
     user: Option<String>,
+    #[serde(rename = "workingdir")]
     working_dir: Option<String>,
+    #[serde(rename = "stopsignal")]
     stop_signal: Option<String>,
     healthcheck: Option<Healthcheck>,
-    volumes: Option<serde_json::Value>,
+    volumes: Option<Value>,
 }
 
 /// The keys of `Volumes` as plain absolute paths.
-fn volume_paths(volumes: &serde_json::Value) -> Option<Vec<String>> {
+fn volume_paths(volumes: &Value) -> Option<Vec<String>> {
     let plain = |path: &String| {
         path.split('/').filter(|name| !matches!(*name, "" | ".")).flat_map(|name| ["/", name]).collect::<String>()
     };
@@ -112,11 +114,12 @@ fn volume_paths(volumes: &serde_json::Value) -> Option<Vec<String>> {
 
 /// Docker's extension of the configuration. Times are in nanoseconds, and 0 means the default.
 #[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
+#[serde(default)]
 struct Healthcheck {
     test: Option<Vec<String>>,
     interval: i64,
     timeout: i64,
+    #[serde(rename = "startperiod")]
     start_period: i64,
     retries: i32,
 }
@@ -193,7 +196,24 @@ pub(crate) fn read<T: DeserializeOwned>(file: &Section, what: &str) -> Result<T>
 pub(crate) fn parse<T: DeserializeOwned>(json: &[u8], what: &str) -> Result<T> {
     check_document(json.len() as u64, what)?;
     serde_json::from_slice(json)
+        .and_then(|document| serde_json::from_value(with_lower_case_names(document)))
         .map_err(|error| invalid(format!("its {what} cannot be read: {}", quoted(error.to_string()))))
+}
+
+/// Docker and containerd are written in Go, which ignores the case of a field's name. Some images rely on that.
+fn with_lower_case_names(value: Value) -> Value {
+    match value {
+        Value::Array(items) => items.into_iter().map(with_lower_case_names).collect(),
+        Value::Object(fields) => {
+            let fields = fields.into_iter().filter(|(_, value)| !value.is_null()).map(|(name, value)| {
+                let name = name.to_ascii_lowercase();
+                let has_free_keys = matches!(name.as_str(), "annotations" | "volumes");
+                (name, if has_free_keys { value } else { with_lower_case_names(value) })
+            });
+            Value::Object(fields.collect())
+        }
+        other => other,
+    }
 }
 
 pub(crate) fn check_document(bytes: u64, what: &str) -> Result<()> {

@@ -126,7 +126,9 @@ impl Session<'_> {
             self.get(&format!("blobs/{}", blob.digest), (file.bytes > 0).then_some(("range", &range)))?;
         // A registry may ignore the range, and send everything again.
         let mut offset = if response.status() == StatusCode::PARTIAL_CONTENT { file.bytes } else { 0 };
-        while let Some(chunk) = self.wait(response.chunk())?.map_err(|error| self.broke_off(&error))? {
+        while let Some(chunk) =
+            self.wait(response.url().clone(), response.chunk())?.map_err(|error| self.broke_off(&error))?
+        {
             let new = chunk.get((file.bytes - offset) as usize..).unwrap_or_default();
             offset += chunk.len() as u64;
             if offset > blob.size {

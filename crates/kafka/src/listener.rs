@@ -99,6 +99,8 @@ pub(crate) struct Shared {
     pub(crate) security: Arc<dyn Security>,
     pub(crate) reporter: Arc<Reporter>,
     pub(crate) catch_up: CatchUp,
+    /// By host and reason.
+    complaints: runtime::LogLimiter<(std::net::IpAddr, String)>,
     pub(crate) config: ListenerConfig,
     pub(crate) directory: Directory,
     /// How many ids this process has given to idempotent producers: see [`engine::producer_id`].
@@ -116,6 +118,10 @@ pub(crate) struct Shared {
     /// For work that would hold up the thread of a connection.
     pub(crate) workers: Handle,
 }
+
+/// The same complaint is logged again after this long, and only this many different ones meanwhile.
+const LOG_INTERVAL: std::time::Duration = std::time::Duration::from_secs(30);
+const LOG_LINES_MAX: usize = 32;
 
 /// A bound Kafka listener.
 pub struct Listener {
@@ -139,6 +145,7 @@ impl Listener {
             security: broker.security(),
             reporter: Arc::new(Reporter::new(broker.security(), metrics.denied.clone())),
             catch_up: CatchUp::default(),
+            complaints: runtime::LogLimiter::with_keys(LOG_INTERVAL, LOG_LINES_MAX),
             broker,
             config,
             directory: Directory::default(),
@@ -245,7 +252,9 @@ async fn next_client(
     guests: Option<&mut mpsc::Receiver<GuestConnection>>,
 ) -> io::Result<(Accepted, SocketAddr)> {
     tokio::select! {
-        accepted = socket.accept() => accepted.map(|(stream, peer)| (Accepted::Tcp(stream), peer)),
+        accepted = socket.accept() => {
+            accepted.map(|(stream, peer)| (Accepted::Tcp(stream), (peer.ip().to_canonical(), peer.port()).into()))
+        }
         Some(connection) = async { guests?.recv().await } => {
             Ok((Accepted::Guest(connection.guest, connection.stream), connection.peer))
         }
@@ -302,12 +311,12 @@ async fn serve(
         guest @ Accepted::Guest(..) => guest,
     };
     let _counted = Counted::new(&shared.metrics.connections);
-    let (overdue, host) = (pending.close.clone(), peer.ip().to_canonical());
+    let (overdue, host) = (pending.close.clone(), peer.ip());
     let ended = tokio::select! {
         biased;
         () = WhenWoken::new(shutdown.cancelled()) => return,
         () = WhenWoken::new(overdue.cancelled()) => Err(Closed::LoginOverdue),
-        ended = connection::serve(shared.clone(), stream, SocketAddr::new(host, peer.port()), pending) => ended,
+        ended = connection::serve(shared.clone(), stream, peer, pending) => ended,
     };
     let Err(closed) = ended else { return debug!(%peer, "Kafka connection ended") };
     shared.metrics.closed.inc();
@@ -317,7 +326,12 @@ async fn serve(
         Closed::LoginOverdue | Closed::Tls(_) | Closed::Frame(FrameError::BeforeLogin) => {
             shared.reporter.connection_refused(host, runtime::error_chain(&closed));
         }
-        _ => warn!(%peer, reason = %runtime::error_chain(&closed), "Kafka connection closed"),
+        _ => {
+            let reason = runtime::error_chain(&closed);
+            if let Some(held_back) = shared.complaints.allow((host, reason.clone())) {
+                warn!(%peer, %reason, held_back, "Kafka connection closed");
+            }
+        }
     }
 }
 

@@ -13,7 +13,7 @@ use compute::{VOLUMES_MAX, VmReportEvent, VolumeChange};
 
 use self::FullDisk::{Accept, Refuse};
 use self::SideEffect::{CreatesPartitions, Erases, GrantsAccess, KeysOnly};
-use crate::cluster_settings::SINCE_VERSION_5;
+use crate::cluster_settings::{BACKUP_LOCAL_ALERT, SINCE_VERSION_5};
 use crate::links::{LinkChange, LinkStep};
 use crate::schemas::Change as SchemaChange;
 use crate::tiers::TierChange;
@@ -44,7 +44,10 @@ fn row(since: ClusterVersion, cost: Cost, full_disk: FullDisk, side_effects: &'s
 fn link_properties(change: &LinkChange) -> Properties {
     let since = ClusterVersion::V5;
     match change {
-        LinkChange::Create(..) | LinkChange::Update(..) => row(since, BOUNDED, Refuse, &[GrantsAccess]),
+        LinkChange::Create(spec, _) | LinkChange::Update(spec, _) => {
+            let since = if spec.classic_certificates.is_some() { ClusterVersion::V6 } else { since };
+            row(since, BOUNDED, Refuse, &[GrantsAccess])
+        }
         LinkChange::Step(_, LinkStep::Topic(copy)) => {
             let cost = UNBOUNDED.plus(partitions_bytes(&copy.name, copy.partitions, copy.replication_factor));
             row(
@@ -220,6 +223,9 @@ impl Command {
             // The cluster. Shorter retention frees space, and a throttle may hold up replicas that move off a full disk.
             Command::SetClusterVersion { .. } => row(V1, BOUNDED, Refuse, &[]),
             Command::HoldVersion { .. } => row(V2, BOUNDED, Refuse, &[]),
+            Command::ConfigureCluster { changes } if changes.iter().any(|(key, _)| key == BACKUP_LOCAL_ALERT) => {
+                row(ClusterVersion::V6, BOUNDED, Accept, &[])
+            }
             Command::ConfigureCluster { changes }
                 if changes.iter().any(|(key, _)| SINCE_VERSION_5.contains(&key.as_str())) =>
             {

@@ -710,6 +710,7 @@ fn links() {
         tls: true,
         ca_secret: Some("ca".into()),
         certificate_secret: Some("own".into()),
+        classic_certificates: None,
         login: Some(LinkLogin {
             user: "user".into(),
             password_secret: "password".into(),

@@ -218,6 +218,11 @@ impl Client {
                 OpError::new(ErrorCode::Unreachable, format!("no node answers at {address}"))
                     .hint("your login works on every node of its cluster: name one with --api, or run `muster logout`")
             }
+            _ if refused && address == crate::command::API_DEFAULT && crate::service::is_installed() => OpError::new(
+                ErrorCode::Unreachable,
+                format!("no node answers at {address}: this host's service is not running"),
+            )
+            .hint("start it with `sudo systemctl start muster`; if it does not stay up, `sudo muster doctor` says why"),
             _ if refused => OpError::new(
                 ErrorCode::Unreachable,
                 format!("no node answers at {address}: start one with `muster up`, or name another with --api"),

@@ -40,7 +40,10 @@ fn save(directory: &Path, stem: &str, pem: &str, mode: u32) -> io::Result<PathBu
     for suffix in std::iter::once(String::new()).chain((2..1_000).map(|number| format!("-{number}"))) {
         let path = directory.join(format!("{stem}{suffix}.pem"));
         match OpenOptions::new().write(true).create_new(true).mode(mode).open(&path) {
-            Ok(mut file) => return file.write_all(pem.as_bytes()).map(|()| path),
+            Ok(mut file) => {
+                crate::sudo::hand_to_caller(&file);
+                return file.write_all(pem.as_bytes()).map(|()| path);
+            }
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
             Err(_)
                 if path.is_file() && textfiles::files::read_small(&path).is_ok_and(|there| there == pem.as_bytes()) =>

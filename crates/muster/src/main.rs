@@ -19,6 +19,7 @@ mod escape;
 mod guest;
 mod image;
 mod job;
+mod journal;
 mod lab;
 mod log;
 mod log_queue;
@@ -36,6 +37,7 @@ mod signals;
 mod sql;
 mod start;
 mod stdin;
+mod sudo;
 mod sys;
 mod terminal;
 mod vm_state;
@@ -78,6 +80,7 @@ fn main() -> ExitCode {
         Some(("up", args)) => start::up(args),
         Some(("join", args)) if service::takes_join(args) => service::join(args),
         Some(("join", args)) => start::join(args),
+        Some(("init", args)) => service::init(args),
         Some(("service", args)) => service::run(args),
         Some(("completion", args)) => completion::script(args),
         Some(("logs", args)) => workload::logs(args),

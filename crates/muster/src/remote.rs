@@ -111,6 +111,13 @@ fn carry_out(
         "user.client-config" if input["for"] == "librdkafka" && format == Format::Human => {
             client_config::run(client, spec, &input)
         }
+        // Standard output has only the line, so that a script can pass it on.
+        "user.invite" if format == Format::Human => client.value(spec, &input).and_then(|invitation| {
+            if let Some(warning) = invitation["warning"].as_str() {
+                terminal::complain(&format!("warning: {warning}"));
+            }
+            terminal::print(spec.text(&invitation)).map_err(cannot_print)
+        }),
         _ if verbose && format == Format::Human => client.value(spec, &input).and_then(|value| {
             let value = vm_state::completed(spec.name, &value).unwrap_or(value);
             terminal::print(spec.verbose_text(&value).unwrap_or_else(|| spec.text(&value))).map_err(cannot_print)

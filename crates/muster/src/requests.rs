@@ -9,8 +9,8 @@ use std::sync::LazyLock;
 use base::ErrorCode;
 use operations::Diagnosis;
 use operations::outputs::{
-    AcceptedInput, AppStep, Caller, ClusterStatus, CommandData, ConsoleData, GrantedLease, ImageDetails, ImageStep,
-    IssuedLogin, JoinToken, RecordView, StartedLogin, VmDetails, VmStep,
+    AcceptedInput, AppStep, Caller, ClusterStatus, CommandData, ConsoleData, EnabledLogins, GrantedLease, ImageDetails,
+    ImageStep, IssuedLogin, JoinToken, RecordView, StartedLogin, VmDetails, VmStep,
 };
 use ports::{ConsoleLine, Ports};
 use rpc::{OpError, Registry, Spec};
@@ -95,6 +95,9 @@ macro_rules! requests {
 }
 
 requests! {
+    "access.enable" -> EnabledLogins;
+    struct AccessEnable {}
+
     "access.login" -> IssuedLogin;
     struct AccessLogin {}
 
@@ -103,6 +106,9 @@ requests! {
 
     "access.redeem" -> IssuedLogin;
     struct AccessRedeem<'a> { invitation: &'a str }
+
+    "access.status" -> operations::outputs::AccessState;
+    struct AccessStatus {}
 
     "access.whoami" -> Caller;
     struct AccessWhoami {}
@@ -241,6 +247,9 @@ requests! {
 
     "sql.query" -> operations::outputs::QueryItem;
     struct SqlQuery<'a> { query: &'a str, as_text: bool }
+
+    "node.outgoing" -> ports::Outgoing;
+    struct NodeOutgoing {}
 
     "token.create" -> JoinToken;
     struct TokenCreate { uses: usize, expires_in_minutes: u64 }

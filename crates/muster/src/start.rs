@@ -19,7 +19,7 @@ use tracing_subscriber::{EnvFilter, reload};
 
 use crate::log_queue::LogThread;
 use crate::terminal::misuse;
-use crate::{output, remote, terminal};
+use crate::{journal, output, remote, terminal};
 
 /// Of a node in the foreground, without `--data-dir`.
 pub(crate) const DATA_DIR: &str = "muster-data";
@@ -94,12 +94,12 @@ fn start(args: &ArgMatches, config: impl FnOnce() -> anyhow::Result<Config>) -> 
         end_with(*parent)?;
     }
     let log = LogThread::start(std::io::stderr()).context("cannot start logging")?;
-    let set_log_level = start_logging(log.queue())?;
+    let set_log_level = start_logging(journal::WithPriority { output: log.queue(), is_journal: journal::is_stderr() })?;
     let config = Config { console: crate::console::FILES, query_engine: crate::sql::ENGINE, ..config()? };
     open_many_files();
     crate::purge::start().context("cannot start the thread that returns free memory")?;
     let (format, began) = (output_format(args), Instant::now());
-    let data_dir = config.data_dir.clone();
+    let (data_dir, is_service) = (config.data_dir.clone(), config.state_dir.is_some());
     let when_ready = |node: &node::Node| {
         if let Err(error) = node.follow_log_level(set_log_level) {
             tracing::warn!(%error, "cannot follow the cluster's log.level");
@@ -109,18 +109,30 @@ fn start(args: &ArgMatches, config: impl FnOnce() -> anyhow::Result<Config>) -> 
     };
     let ended = node::run(config, Box::new(when_ready));
     drop(log);
-    if ended.is_err() {
+    let Err(error) = ended else { return Ok(()) };
+    let is_move = matches!(error, node::NodeError::Moved(_));
+    if !is_move && !matches!(error, node::NodeError::Copied(_)) {
         warn_of_volumes(&data_dir);
     }
-    Ok(ended?)
+    if journal::is_stderr() {
+        let level = if is_move { tracing::Level::WARN } else { tracing::Level::ERROR };
+        let _ = std::io::Write::write_all(&mut std::io::stderr(), journal::prefix(level).as_bytes());
+    }
+    if is_service && error.is_final() {
+        let _ = terminal::fail(&error.into(), format);
+        std::process::exit(crate::service::FINAL_EXIT_STATUS);
+    }
+    Err(error.into())
 }
 
-/// Many remedies say to delete the data directory.
+/// Many remedies say to delete the data directory. A local volume is a directory with its id as the name.
 fn warn_of_volumes(data_dir: &std::path::Path) {
     let volumes = data_dir.join("volumes");
-    if volumes.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
+    let is_local =
+        |entry: std::fs::DirEntry| entry.file_name().to_str().is_some_and(|name| name.parse::<u64>().is_ok());
+    if volumes.read_dir().is_ok_and(|entries| entries.flatten().any(is_local)) {
         crate::terminal::complain(&format!(
-            "note: no other node has the volumes in {}; move them elsewhere before you ever delete this data directory",
+            "note: no other node has the local volumes in {}; move them elsewhere before you ever delete this data directory",
             volumes.display()
         ));
     }

@@ -30,6 +30,7 @@ use rustix::io::Errno;
 use wire::JoinAccepted;
 
 use crate::error::NodeError;
+use crate::in_place::OpenedDir;
 use crate::limits::{DATA_DIR_RESERVE_BYTES, LATE_WRITE_WAIT};
 use crate::log_ends::LogEndRecorder;
 
@@ -101,6 +102,11 @@ impl ClusterRecord {
     fn last_recovery(&self) -> (Incarnation, Option<RecoveryId>) {
         let joined = self.joined.as_ref().map(|accepted| (accepted.cluster_incarnation, accepted.recovery));
         joined.max(self.recovery.map(|recovery| (recovery.incarnation, recovery.id))).unwrap_or_default()
+    }
+
+    /// It grows with each start and each recovery.
+    pub fn generation(&self) -> (u64, u64) {
+        (self.cluster_incarnation().0, self.incarnation.0)
     }
 
     /// How often the cluster was recovered on this node.
@@ -263,6 +269,7 @@ pub(crate) struct DataDir {
     path: PathBuf,
     journal: PathBuf,
     lock: File,
+    opened: OpenedDir,
 }
 
 impl DataDir {
@@ -271,7 +278,8 @@ impl DataDir {
         std::fs::create_dir_all(path).map_err(NodeError::file("make the directory", path))?;
         let path = path.canonicalize().map_err(NodeError::file("open", path))?;
         let lock = lock_dir(&path, "lock")?;
-        let mut data = DataDir { journal: path.join("journal"), path, lock };
+        let opened = OpenedDir::open(&path).map_err(NodeError::file("open", &path))?;
+        let mut data = DataDir { journal: path.join("journal"), path, lock, opened };
         data.fill_reserve();
         // Some file systems have no owners to change, and then none stands in the way either.
         let _ = data.hand_to_owner(&data.path.join("lock")).and(data.hand_to_owner(&data.reserve_path()));
@@ -377,21 +385,7 @@ impl DataDir {
 
     /// The record, if the node has one.
     pub fn load(&self) -> Result<Option<ClusterRecord>, NodeError> {
-        let path = self.record_path();
-        let Some(bytes) = read_if_exists(&path)? else { return Ok(None) };
-        let damaged = |reason: String| NodeError::State { path: path.clone(), dir: self.path.clone(), reason };
-        let (body, crc) = bytes.split_last_chunk::<4>().ok_or_else(|| damaged("too short".into()))?;
-        if crc32c::crc32c(body) != u32::from_le_bytes(*crc) {
-            return Err(damaged("checksum".into()));
-        }
-        wire::decode(body).map(Some).map_err(|error| match error {
-            wire::WireError::UnknownFormat(format) => NodeError::Newer {
-                path: path.clone(),
-                written: format!("in format {format}"),
-                reads: "format 1".into(),
-            },
-            error => damaged(error.to_string()),
-        })
+        load_record(&self.path)
     }
 
     /// Refuses data that a newer muster has written, before anything is read or changed.
@@ -425,8 +419,26 @@ impl DataDir {
     fn write_record(&self, record: &ClusterRecord) -> std::io::Result<()> {
         let mut bytes = wire::encode(record).to_vec();
         bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_le_bytes());
+        self.opened.ensure_in_place()?;
         replace_file(&self.path, "cluster", &bytes)
     }
+}
+
+/// Reads the record of a directory, which need not be locked.
+pub(crate) fn load_record(dir: &Path) -> Result<Option<ClusterRecord>, NodeError> {
+    let path = dir.join("cluster");
+    let Some(bytes) = read_if_exists(&path)? else { return Ok(None) };
+    let damaged = |reason: String| NodeError::State { path: path.clone(), dir: dir.to_owned(), reason };
+    let (body, crc) = bytes.split_last_chunk::<4>().ok_or_else(|| damaged("too short".into()))?;
+    if crc32c::crc32c(body) != u32::from_le_bytes(*crc) {
+        return Err(damaged("checksum".into()));
+    }
+    wire::decode(body).map(Some).map_err(|error| match error {
+        wire::WireError::UnknownFormat(format) => {
+            NodeError::Newer { path: path.clone(), written: format!("in format {format}"), reads: "format 1".into() }
+        }
+        error => damaged(error.to_string()),
+    })
 }
 
 /// Reads a small file.
@@ -438,7 +450,7 @@ pub(crate) fn read_if_exists(path: &Path) -> Result<Option<Vec<u8>>, NodeError> 
 }
 
 /// Replaces a file atomically; durable on return.
-fn replace_file(dir: &Path, name: &str, bytes: &[u8]) -> std::io::Result<()> {
+pub(crate) fn replace_file(dir: &Path, name: &str, bytes: &[u8]) -> std::io::Result<()> {
     let temporary = dir.join(format!("{name}.tmp"));
     let mut file = File::create(&temporary)?;
     file.write_all(bytes)?;

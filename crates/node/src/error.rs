@@ -54,6 +54,17 @@ pub enum NodeError {
     /// The cluster has removed this node.
     #[error("{0}")]
     Expelled(String),
+    /// The host is a clone of a member's.
+    #[error("{0}")]
+    Copied(String),
+    /// The host lacks the node's data or its address, which may still come.
+    #[error("{0}")]
+    NotHereYet(String),
+    /// The interface that the node follows has another address.
+    #[error(
+        "this host's address has changed to {0}; the node takes it at its next start, which its service does at once"
+    )]
+    Moved(std::net::IpAddr),
     /// Nothing was recovered from a lost majority, and nothing was changed.
     #[error("nothing was changed (another node or a backup may have the data): cannot use {}", path.display())]
     Recover { path: PathBuf, source: engine::offline::OfflineError },
@@ -63,6 +74,12 @@ pub enum NodeError {
 }
 
 impl NodeError {
+    /// Whether another start cannot help.
+    #[must_use]
+    pub fn is_final(&self) -> bool {
+        matches!(self, NodeError::Expelled(_) | NodeError::Copied(_))
+    }
+
     pub(crate) fn start<E: ToString>(what: &'static str) -> impl FnOnce(E) -> NodeError {
         move |error| NodeError::Start { what, reason: error.to_string() }
     }

@@ -14,6 +14,7 @@ use runtime::Clock;
 use workers::{Attachments, Services};
 
 use crate::handle::NodeHandle;
+use crate::mounts::{Storage, storage_of};
 
 /// How long the core may take to answer.
 const CORE_WITHIN: Millis = Millis(3_000);
@@ -74,6 +75,7 @@ impl Health {
             missed_by_queues: Some(
                 status.groups.iter().flat_map(|view| view.missed_by_queues.clone()).flatten().collect(),
             ),
+            has_backups_on_own_disk: self.has_backups_on_own_disk().await.then_some(true),
             ..HealthReport::default()
         };
         let request = ports::GetFiles { with_journal: true };
@@ -85,6 +87,15 @@ impl Health {
             report.largest.truncate(LARGEST_ITEMS);
         }
         Ok(report)
+    }
+
+    async fn has_backups_on_own_disk(&self) -> bool {
+        let state = self.handle.metadata();
+        let Some(schedule) = state.backups.schedule.as_ref().filter(|it| it.node == Some(self.handle.me())) else {
+            return false;
+        };
+        let Ok(backup::Location::Directory(path)) = backup::Location::parse(&schedule.store) else { return false };
+        tokio::task::spawn_blocking(move || storage_of(&path) != Storage::Remote).await.unwrap_or(false)
     }
 
     async fn filled_volumes(&self) -> BTreeMap<String, u8> {

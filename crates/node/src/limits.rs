@@ -27,3 +27,5 @@ pub const LATE_WRITE_WAIT: Millis = Millis(60_000);
 /// The requests of one NBD connection that run at once, and their bytes. Further ones wait in its socket.
 pub const NBD_REQUESTS_MAX: usize = 64;
 pub const NBD_BYTES_MAX: u64 = 4 << 20;
+/// How long the service waits for its address or its data disk, before it ends and is started again.
+pub const HOST_WAIT: Millis = Millis(30_000);

@@ -1,6 +1,8 @@
 //! The outputs that the command line reads, rather than only prints. Decode them with [`rpc::decode_output`].
 
 pub use crate::access::Login as IssuedLogin;
+pub use crate::access::enable::Output as EnabledLogins;
+pub use crate::access::status::Output as AccessState;
 pub use crate::access::whoami::Output as Caller;
 pub use crate::app::inspect::Output as AppDetails;
 pub use crate::app::view::{AppView, ReplicaView};

@@ -49,7 +49,7 @@ fn the_status_counts_voters_that_answer_whether_or_not_their_nodes_are_ready() {
     world.mood(3, Mood::Hangs);
     assert_eq!(tolerance(), "no majority for __meta: 1 of 3 voters reachable from here, 2 needed; its writes wait");
     let shown = || world.shown("cluster.status", json!({}));
-    assert!(shown().contains("start 1 of the voters node2, node3;"), "{}", shown());
+    assert!(shown().contains("start 1 of the voters node2, node3. If they run"), "{}", shown());
     world.mood(2, Mood::Joining("no leader yet"));
     assert!(shown().contains("enough voters answer to elect one"), "{}", shown());
     assert_eq!(tolerance(), "no leader for __meta yet, 2 of 3 voters reachable from here");

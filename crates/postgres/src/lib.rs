@@ -90,7 +90,7 @@ async fn accept(listener: TcpListener, server: Arc<Server>) {
         tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok((stream, peer)) => {
-                    let login = startup::admit(server.clone(), stream, peer.ip());
+                    let login = startup::admit(server.clone(), stream, peer.ip().to_canonical());
                     by_age.push(starting.spawn(tokio::time::timeout(LOGIN_WITHIN, login)));
                     by_age.retain(|task| !task.is_finished());
                     if by_age.len() > STARTING_MAX {

@@ -8,6 +8,12 @@ use jiff::fmt::rfc2822::DateTimeParser;
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
+/// Whether an HTTP status says that the same request may succeed later.
+#[must_use]
+pub fn is_transient(status: u16) -> bool {
+    matches!(status, 408 | 429 | 500 | 502..)
+}
+
 /// The pause before the next attempt, or `None` to give up. Pauses double, and are never shorter than the server `asked`.
 #[must_use]
 pub fn pause(failing_for: Duration, patience: Duration, asked: Option<Duration>) -> Option<Duration> {

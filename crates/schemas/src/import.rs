@@ -19,44 +19,49 @@ pub struct ForeignVersion {
     fields: Map<String, Value>,
 }
 
+/// What the other registry has set for a subject, or globally.
+#[derive(Clone, Copy, Default)]
+pub struct ForeignSettings {
+    pub level: Option<Level>,
+    pub normalize: Option<bool>,
+}
+
 /// One thing that the other registry has.
 #[derive(Clone)]
 pub enum Import {
-    Version(ForeignVersion),
+    /// This version exists. If it `is_live` there for certain, a soft deletion here is undone.
+    Version { foreign: ForeignVersion, is_live: bool },
     /// These versions of the subject are soft-deleted.
     Deleted(String, BTreeSet<u32>),
-    /// This is the own level of a subject, or the global one.
-    Level(Option<String>, Option<Level>),
+    /// Unless they are to `replace` the settings here, only those are taken that are missing.
+    Settings { subject: Option<String>, foreign: ForeignSettings, replace: bool },
 }
 
 impl Import {
     /// Returns `None` if the registry has it already.
     pub(crate) fn plan(&self, store: &Store, checker: Checker) -> Result<Option<Change>, Error> {
         Ok(match self {
-            Import::Version(foreign) => foreign.plan(store, checker)?,
+            Import::Version { foreign, is_live } => foreign.plan(store, checker, *is_live)?,
             Import::Deleted(subject, deleted) => {
                 let live = store.subjects.get(subject).into_iter().flat_map(|it| it.listed(false));
                 let versions = Vec::from_iter(live.map(|(number, _)| number).filter(|number| deleted.contains(number)));
                 (!versions.is_empty()).then(|| Change::Delete { subject: subject.clone(), versions, permanent: false })
             }
-            Import::Level(subject, level) => {
+            Import::Settings { subject, foreign, replace } => {
                 let own = store.own_settings(subject.as_deref());
-                (own.level != *level).then(|| Change::Configure {
-                    subject: subject.clone(),
-                    settings: Settings { level: *level, ..own },
-                })
+                let kept = if *replace { Settings::default() } else { own };
+                let (level, normalize) = (kept.level.or(foreign.level), kept.normalize.or(foreign.normalize));
+                let settings = Settings { level, normalize, ..own };
+                (settings != own).then(|| Change::Configure { subject: subject.clone(), settings })
             }
         })
     }
 }
 
 impl ForeignVersion {
-    fn plan(&self, store: &Store, checker: Checker) -> Result<Option<Change>, Error> {
-        let is_here = store
-            .subjects
-            .get(&self.subject)
-            .and_then(|it| it.versions.get(&self.version))
-            .is_some_and(|it| it.id == self.id);
+    fn plan(&self, store: &Store, checker: Checker, is_live: bool) -> Result<Option<Change>, Error> {
+        let own = store.subjects.get(&self.subject).and_then(|it| it.versions.get(&self.version));
+        let is_here = own.is_some_and(|it| it.id == self.id && !(it.deleted && is_live));
         if is_here && self.fields.get("schema").and_then(Value::as_str) == Some(&store.schemas[&self.id].text) {
             return Ok(None);
         }

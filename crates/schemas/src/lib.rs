@@ -19,6 +19,6 @@ pub mod worker;
 pub use api::{Checker, Plan, plan};
 pub use error::{Code, Error};
 pub use formats::{Check, Checked, DataError, FieldType, Reader, Resolved, Source, TYPE_DEPTH_MAX};
-pub use import::{ForeignVersion, Import};
+pub use import::{ForeignSettings, ForeignVersion, Import};
 pub use registry::{Cluster, Registry};
 pub use request::{MEDIA_TYPES, Request};

@@ -70,6 +70,12 @@ impl Registry {
         }
     }
 
+    /// Whether this node knows the version, even as a deleted one.
+    #[must_use]
+    pub fn has_version(&self, subject: &str, version: u32) -> bool {
+        self.cluster.metadata().schemas.subjects.get(subject).is_some_and(|it| it.versions.contains_key(&version))
+    }
+
     async fn carry_out(&self, request: &Request) -> Result<String, Error> {
         if is_by_id(request) {
             // An id never changes its meaning, so consumers can go on without a leader. Only "not found" needs one.

@@ -1,8 +1,8 @@
 //! What an issuer publishes: its endpoints (OpenID Connect Discovery 1.0) and its keys.
 
 use openidconnect::core::CoreJsonWebKeySet;
-use reqwest::Client;
 use serde::Deserialize;
+use tls::outgoing::Client;
 
 use crate::error::{SsoError, quoted};
 use crate::http::{is_loopback, secure_url, send};
@@ -25,9 +25,9 @@ pub(crate) struct Discovery {
 impl Discovery {
     pub async fn fetch(client: &Client, issuer: &str) -> Result<Discovery, SsoError> {
         let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
-        let found: Discovery = send(&url, client.get(&url)).await?;
+        let found: Discovery = send(client, &url, client.get(&url)).await?;
         found.check(issuer)?;
-        let keys = send(&found.jwks_uri, client.get(&found.jwks_uri)).await?;
+        let keys = send(client, &found.jwks_uri, client.get(&found.jwks_uri)).await?;
         Ok(Discovery { keys, ..found })
     }
 

@@ -2,13 +2,17 @@
 
 use std::time::Duration;
 
-use reqwest::{Certificate, Client, RequestBuilder};
+use reqwest::{Method, RequestBuilder};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tls::outgoing::{Cause, Client, Unreachable, root_cause};
 use url::{Host, Url};
 
 use crate::error::{SsoError, quoted};
 use crate::limits::{SSO_ANSWER_BYTES_MAX, SSO_ANSWER_TIMEOUT};
+
+/// How long a request that changes nothing is repeated. Somebody is waiting to log in.
+const PATIENCE: Duration = Duration::from_millis(500);
 
 pub(crate) fn is_loopback(url: &Url) -> bool {
     match url.host() {
@@ -29,33 +33,29 @@ pub(crate) fn secure_url(what: &str, text: &str) -> Result<Url, SsoError> {
     Err(SsoError::Settings(format!("{what} {problem}")))
 }
 
-pub(crate) fn client(issuer: &Url, ca: Option<&str>) -> Result<Client, SsoError> {
-    let mut builder = tls::http::client()
-        .timeout(Duration::from_millis(SSO_ANSWER_TIMEOUT.0))
-        // Requests are rare, and a code cannot be sent again if an idle connection turns out to be closed.
-        .pool_max_idle_per_host(0);
-    if is_loopback(issuer) {
-        builder = builder.no_proxy();
-    }
-    if let Some(pem) = ca {
-        let authorities = Certificate::from_pem_bundle(pem.as_bytes()).unwrap_or_default();
-        if authorities.is_empty() || pem.contains("PRIVATE KEY") {
-            return Err(SsoError::Settings("`ca` must contain certificates in PEM format, and no private key".into()));
-        }
-        builder = builder.tls_certs_only(authorities);
-    }
-    builder.build().map_err(|error| SsoError::Settings(format!("cannot set up TLS: {}", cause(&error))))
+pub(crate) fn client(ca: Option<&str>) -> Result<Client, SsoError> {
+    let authorities = tls::Authorities::only(ca).ok().filter(|_| !ca.is_some_and(|pem| pem.contains("PRIVATE KEY")));
+    let refusal = || SsoError::Settings("`ca` must contain certificates in PEM format, and no private key".into());
+    // Requests are rare, and a code cannot be sent again if an idle connection turns out to be closed.
+    Ok(Client::new(authorities.ok_or_else(refusal)?, |builder| {
+        builder.timeout(Duration::from_millis(SSO_ANSWER_TIMEOUT.0)).pool_max_idle_per_host(0)
+    }))
 }
 
 /// Sends a request to `url`, and reads the JSON of its answer.
-pub(crate) async fn send<T: DeserializeOwned>(url: &str, request: RequestBuilder) -> Result<T, SsoError> {
+pub(crate) async fn send<T: DeserializeOwned>(
+    client: &Client,
+    url: &str,
+    request: RequestBuilder,
+) -> Result<T, SsoError> {
     let failed = |reason: String| SsoError::Unreachable { url: quoted(url), reason };
-    let (client, request) = request.header("accept", "application/json").build_split();
-    let request = request.map_err(|error| failed(cause(&error)))?;
-    let is_form = request.body().is_some();
-    let mut answer = client.execute(request).await.map_err(|error| failed(cause(&error)))?;
+    let is_form =
+        request.try_clone().and_then(|copy| copy.build().ok()).is_some_and(|copy| copy.method() == Method::POST);
+    let patience = if is_form { Duration::ZERO } else { PATIENCE };
+    let answer = client.send_patiently(request.header("accept", "application/json"), patience, drop).await;
+    let mut answer = answer.map_err(|failure| failed(explain(&failure)))?;
     let mut body = Vec::new();
-    while let Some(chunk) = answer.chunk().await.map_err(|error| failed(cause(&error)))? {
+    while let Some(chunk) = answer.chunk().await.map_err(|error| failed(root_cause(&error)))? {
         body.extend_from_slice(&chunk);
         if body.len() > SSO_ANSWER_BYTES_MAX {
             return Err(failed(format!("it has more than {SSO_ANSWER_BYTES_MAX} bytes")));
@@ -84,12 +84,13 @@ fn oauth_error(body: &[u8]) -> Option<SsoError> {
     })
 }
 
-fn cause(error: &reqwest::Error) -> String {
-    let cause = tls::http::root_cause(error);
-    if cause.contains("UnknownIssuer") {
-        return "its certificate is from an unknown authority; name that with `muster sso configure --ca FILE`".into();
+fn explain(failure: &Unreachable) -> String {
+    match failure.cause {
+        Cause::UnknownAuthority { .. } => {
+            format!("{}; name it or its authority with `muster sso configure --ca FILE`", failure.problem())
+        }
+        _ => failure.to_string(),
     }
-    cause
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use std::time::Duration;
 use auth::sso::{Provider, Subject};
 use base::Wall;
 use parking_lot::Mutex;
-use reqwest::Client;
+use tls::outgoing::Client;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -42,7 +42,8 @@ impl Issuer {
     /// # Errors
     /// The URL or the authority is not valid.
     pub fn new(provider: Provider) -> Result<Issuer, SsoError> {
-        let client = client(&secure_url("the issuer", &provider.issuer)?, provider.ca.as_deref())?;
+        secure_url("the issuer", &provider.issuer)?;
+        let client = client(provider.ca.as_deref())?;
         let (turn, waiting) = (Instant::now().into(), Semaphore::new(SSO_KEYS_WAITING_MAX));
         Ok(Issuer { provider, client, fetched: Mutex::default(), turn, waiting })
     }

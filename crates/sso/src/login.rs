@@ -67,7 +67,7 @@ impl Issuer {
 
     /// Tries a login without a user (OpenID Connect Core, section 3.1.2.1). It always fails, and the error tells why.
     async fn refuses_scope(&self, url: &str) -> bool {
-        let answer = self.client.get(format!("{url}&prompt=none")).timeout(PROBE_TIMEOUT).send().await;
+        let answer = self.client.send(self.client.get(format!("{url}&prompt=none")).timeout(PROBE_TIMEOUT)).await;
         let back = answer.ok().and_then(|answer| Url::parse(answer.headers().get("location")?.to_str().ok()?).ok());
         back.is_some_and(|back| back.query_pairs().any(|(name, value)| name == "error" && value == "invalid_scope"))
     }
@@ -161,7 +161,9 @@ impl Issuer {
         let mut claims = self.claims(&tokens.id_token, &self.provider.client_id, now).await?;
         claims.check_login(&self.provider.client_id, callback.map(|_| derive("nonce", secret)).as_deref())?;
         if let Some(url) = discovery.userinfo_endpoint.as_ref().filter(|_| claims.lacks_profile(&self.provider)) {
-            claims.add_user_info(send(url, self.client.get(url).bearer_auth(&tokens.access_token)).await?)?;
+            claims.add_user_info(
+                send(&self.client, url, self.client.get(url).bearer_auth(&tokens.access_token)).await?,
+            )?;
         }
         claims.subject(&self.provider)
     }
@@ -186,7 +188,7 @@ impl Issuer {
             ClientAuth::Public => form.push(("client_id", id)),
         }
         let body = Serializer::new(String::new()).extend_pairs(form).finish();
-        send(url, request.body(body)).await
+        send(&self.client, url, request.body(body)).await
     }
 }
 

@@ -81,12 +81,12 @@ impl Identity {
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| Error::NoKey)?;
         let key = crate::provider().key_provider.load_private_key(key).map_err(|_| Error::UnsupportedKey)?;
         let description = Description::of(&chain[0])?;
-        let certified = CertifiedKey::new(chain, key);
-        match certified.keys_match() {
-            Ok(()) => Ok(Identity { certified: Arc::new(certified), description }),
-            Err(rustls::Error::InconsistentKeys(_)) => Err(Error::KeyMismatch),
-            Err(error) => Err(error.into()),
+        // The library's own comparison refuses certificates of version 1, which Kafka's clients often have.
+        let (_, parsed) = x509_parser::parse_x509_certificate(&chain[0]).map_err(|_| Error::Damaged)?;
+        if key.public_key().is_none_or(|public| public.as_ref() != parsed.public_key().raw) {
+            return Err(Error::KeyMismatch);
         }
+        Ok(Identity { certified: Arc::new(CertifiedKey::new(chain, key)), description })
     }
 
     #[must_use]

@@ -3,7 +3,7 @@
 //! - [`Authority`] issues certificates to nodes and users.
 //! - [`Acceptor`] tells TLS from plain text on one port. Its certificates can be replaced while it runs.
 //! - [`Trust`] is how the command line recognises its cluster.
-//! - [`http::client`] is how a node calls other servers.
+//! - [`outgoing`] is how a node calls other servers.
 //!
 //! Nothing here knows the cluster's state, or decides who may do what.
 
@@ -13,12 +13,13 @@ mod certificate;
 mod client_authorities;
 mod error;
 mod fingerprint;
-pub mod http;
 pub mod limits;
+pub mod outgoing;
 mod stream;
 #[cfg(test)]
 mod tests;
 mod trust;
+mod verifier;
 
 pub use acceptor::{AcceptError, Acceptor, Certificates};
 pub use authority::{Authority, Issued, is_valid_name};
@@ -28,6 +29,7 @@ pub use error::Error;
 pub use fingerprint::Fingerprint;
 pub use stream::{ClientCertificate, Duplex, GuestConnection, Issuer, ReadHalf, Stream, WriteHalf};
 pub use trust::{ClientStream, ConnectError, Trust, offered_authorities};
+pub use verifier::{Authorities, host_authorities_pem};
 
 /// Offered through ALPN by clients that pin the cluster's authority. They get its certificate even from a node that has
 /// one of its own.

@@ -22,3 +22,7 @@ pub const CERTIFICATE_BACKDATING: Millis = Millis(DAY);
 pub const CERTIFICATE_WARNING: Millis = Millis(30 * DAY);
 /// Size of a file with certificates or a key.
 pub const PEM_BYTES_MAX: usize = 1 << 20;
+/// Servers that a node could not reach, and that the doctor tries again.
+pub const FAILED_SERVERS_MAX: usize = 32;
+/// How long after its last failure the doctor tries such a server.
+pub const FAILED_SERVERS_KEPT_FOR: Millis = Millis(3_600_000);

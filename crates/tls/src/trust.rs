@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor};
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -15,8 +15,7 @@ use rustls::{
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::certificate::read_certificates;
-use crate::{Error, Fingerprint, PINNED_PROTOCOL};
+use crate::{Authorities, Error, Fingerprint, PINNED_PROTOCOL};
 
 /// A connection whose handshake has finished.
 pub type ClientStream = tokio_rustls::client::TlsStream<TcpStream>;
@@ -54,25 +53,9 @@ impl Trust {
     /// # Errors
     /// If the server is not trusted, or the socket fails.
     pub async fn connect(&self, host: &str, socket: TcpStream) -> Result<ClientStream, ConnectError> {
-        self.connect_as(None, host, socket).await
-    }
-
-    /// The same for a client that may have a certificate.
-    ///
-    /// # Errors
-    /// If the server is not trusted, or the socket fails.
-    pub async fn connect_as(
-        &self,
-        identity: Option<&crate::Identity>,
-        host: &str,
-        socket: TcpStream,
-    ) -> Result<ClientStream, ConnectError> {
         let rejected = |error: &dyn std::error::Error| ConnectError::Rejected(error.to_string());
         let name = ServerName::try_from(host.to_owned()).map_err(|error| rejected(&error))?;
-        let mut config = self.config().map_err(|error| rejected(&error))?;
-        if let Some(identity) = identity {
-            config.client_auth_cert_resolver = Arc::new(rustls::sign::SingleCertAndKey::from(identity.certified_key()));
-        }
+        let config = self.config().map_err(|error| rejected(&error))?;
         TlsConnector::from(Arc::new(config)).connect(name, socket).await.map_err(classify)
     }
 
@@ -85,13 +68,8 @@ impl Trust {
                 protocols.push(PINNED_PROTOCOL.to_vec());
                 Arc::new(Pins { pins, algorithms: provider.signature_verification_algorithms })
             }
-            Trust::Authorities(pem) => {
-                let mut roots = RootCertStore::empty();
-                roots.add_parsable_certificates(read_certificates(pem)?);
-                let verifier = WebPkiServerVerifier::builder_with_provider(roots.into(), provider.clone());
-                verifier.build().map_err(|_| Error::Damaged)?
-            }
-            Trust::System => Arc::new(rustls_platform_verifier::Verifier::new(provider.clone())?),
+            Trust::Authorities(pem) => Authorities::only(Some(pem))?.verifier(),
+            Trust::System => Authorities::of_host().verifier(),
         };
         let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
         let mut config = builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();

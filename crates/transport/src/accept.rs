@@ -35,13 +35,29 @@ const LAST_WORDS: Duration = Duration::from_millis(500);
 /// The task that takes calls.
 pub async fn accept_calls(shared: Arc<Shared>, context: TaskContext) -> TaskResult {
     let mut calls = JoinSet::new();
+    let serve = async {
+        while let Some(endpoint) = shared.endpoint.current() {
+            tokio::select! {
+                () = accept_from(endpoint, &shared, &mut calls) => {}
+                () = shared.endpoint.until_port_is_free() => {}
+            }
+            shared.endpoint.bind_again().await;
+            shared.wake_peers();
+        }
+    };
+    context.cancel.run_until_cancelled(serve).await;
+    calls.shutdown().await;
+    Ok(())
+}
+
+/// Returns when the endpoint has ended.
+async fn accept_from(endpoint: iroh::Endpoint, shared: &Arc<Shared>, calls: &mut JoinSet<()>) {
     loop {
         let incoming = tokio::select! {
-            incoming = shared.endpoint.accept() => incoming,
+            incoming = endpoint.accept() => incoming,
             Some(_) = calls.join_next() => continue,
-            () = context.cancel.cancelled() => break,
         };
-        let Some(incoming) = incoming else { break };
+        let Some(incoming) = incoming else { return };
         let handshakes = shared.gate.handshakes.clone();
         // When many are half-way, make callers prove their address first, so that spoofed ones cost nothing.
         if handshakes.available_permits() < HANDSHAKES_MAX / 2 && !incoming.remote_addr_validated() {
@@ -56,8 +72,6 @@ pub async fn accept_calls(shared: Arc<Shared>, context: TaskContext) -> TaskResu
             Err(_) => incoming.refuse(),
         }
     }
-    calls.shutdown().await;
-    Ok(())
 }
 
 /// One call, from its first packet to its end.

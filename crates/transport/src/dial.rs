@@ -17,17 +17,21 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use wire::{Channel, Hello, HelloAck, NodeAddress, Refusal};
 
+use crate::endpoint::quic_config;
 use crate::limits::{HELLO_FRAME_BYTES_MAX, PEER_BULK_STREAMS};
 use crate::peer::{Peer, rtt};
 use crate::processes::Process;
 use crate::tcp::{self, NoTcp, Offer};
-use crate::transport::{Shared, quic_config};
+use crate::transport::Shared;
 use crate::{ALPN, Incoming, close, frame, outgoing};
 
 /// Between two looks at a connection's round trip time, and at whether it is used.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The same in a large cluster, where each look would be one more wake-up of an idle node.
 const SPARSE_SAMPLE_INTERVAL: Duration = Duration::from_secs(15);
+
+/// The attempt at which a peer is first looked for at a hint.
+const FIRST_HINT_AT: u32 = 3;
 
 const UNUSED: &str = "the connection is not needed any more";
 
@@ -51,6 +55,12 @@ pub enum DialError {
     /// The handshake failed.
     #[error("cannot connect: {0}")]
     Connect(String),
+    /// A node with another key has its address.
+    #[error("another muster node, with another key, answers at its address")]
+    Stranger,
+    /// This node cannot send.
+    #[error("this host does not have the address {0} at present")]
+    OwnAddressGone(std::net::IpAddr),
     /// It had no time for a handshake.
     #[error("it is busy with other connections")]
     Busy,
@@ -104,11 +114,7 @@ pub fn endpoint_addr(endpoint: EndpointId, direct: &[String], relay: Option<&str
 
 /// Connects and finishes the TLS handshake. That the peer takes calls from this node is not known before the answer
 /// to the hello.
-pub async fn connect(
-    endpoint: &iroh::Endpoint,
-    addr: EndpointAddr,
-    patience: Patience,
-) -> Result<Connection, DialError> {
+async fn connect(endpoint: &iroh::Endpoint, addr: EndpointAddr, patience: Patience) -> Result<Connection, DialError> {
     let config = quic_config(patience.idle, patience.keep_alive)
         .ack_frequency_config(patience.wants_prompt_acks.then(acknowledge_each_packet));
     let options = ConnectOptions::new().with_transport_config(config.build());
@@ -120,6 +126,7 @@ pub async fn connect(
             {
                 DialError::Busy
             }
+            error if is_wrong_key(&error) => DialError::Stranger,
             error => DialError::Connect(error.to_string()),
         })
     };
@@ -132,6 +139,19 @@ pub async fn connect(
         Ok(Err(DialError::Connect(_))) if began.elapsed() >= idle => Err(DialError::Timeout(idle)),
         Ok(Err(error)) => Err(error),
         Err(_) => Err(DialError::Timeout(limit)),
+    }
+}
+
+/// iroh's check of the key ends the handshake with TLS's alert 48, `unknown_ca`.
+fn is_wrong_key(error: &ConnectingError) -> bool {
+    matches!(error, ConnectingError::ConnectionError { source: ConnectionError::TransportError(error), .. }
+        if error.code == TransportErrorCode::crypto(48))
+}
+
+impl Shared {
+    pub async fn connect(&self, addr: EndpointAddr, patience: Patience) -> Result<Connection, DialError> {
+        let endpoint = self.endpoint.current().ok_or(DialError::OwnAddressGone(self.listen.ip()))?;
+        connect(&endpoint, addr, patience).await
     }
 }
 
@@ -267,7 +287,7 @@ async fn overtaken(peer: &Peer, patience: Patience) {
 /// wherever it may be as well. Not at first: iroh remembers for a minute where it looked and looks there as well, and whoever
 /// else is there, and refuses to be taken for the peer, may be the first to answer.
 fn place_to_try(attempt: u32, table: NodeAddress, hints: &[SocketAddr]) -> NodeAddress {
-    let (round, elsewhere) = ((attempt as usize / 2).saturating_sub(1), attempt >= 2 && attempt % 2 == 1);
+    let (round, elsewhere) = ((attempt as usize / 2).saturating_sub(1), attempt >= FIRST_HINT_AT && attempt % 2 == 1);
     match hints.get(round.checked_rem(hints.len()).unwrap_or(0)).filter(|_| elsewhere) {
         Some(hint) => NodeAddress { direct: vec![hint.to_string()], relay_url: None, ..table },
         None => table,
@@ -287,7 +307,13 @@ async fn call(shared: &Arc<Shared>, peer: &Peer, attempt: u32, patience: Patienc
     let address = place_to_try(attempt, peer.address(), &shared.hints);
     let addr = endpoint_addr(peer.endpoint, &address.direct, address.relay_url.as_deref())?;
     let began = Instant::now();
-    let conn = connect(&shared.endpoint, addr, patience).await?;
+    let conn = shared.connect(addr, patience).await.map_err(|error| match error {
+        // Each member is looked for at each hint, and iroh tries the addresses of earlier attempts too.
+        DialError::Stranger if attempt >= FIRST_HINT_AT && !shared.hints.is_empty() && !peer.has_stranger() => {
+            DialError::Timeout(duration(patience.handshake))
+        }
+        error => error,
+    })?;
     match say_hello(&conn, &local.hello(), HELLO_FRAME_BYTES_MAX, duration(patience.answer)).await {
         Ok((HelloAck::Welcome { node, incarnation, home }, offer)) if node == peer.node => {
             let process = Process { incarnation, home };
@@ -400,19 +426,30 @@ fn start_writers(shared: &Arc<Shared>, peer: &Arc<Peer>, Welcomed { conn, offer,
 mod tests {
     use super::*;
 
+    async fn bind() -> iroh::Endpoint {
+        let builder = iroh::Endpoint::builder(iroh::endpoint::presets::Minimal).alpns(vec![ALPN.to_vec()]);
+        let builder = builder.portmapper_config(iroh::endpoint::PortmapperConfig::Disabled);
+        let builder = builder.relay_mode(iroh::RelayMode::Disabled).clear_ip_transports();
+        builder.bind_addr("127.0.0.1:0").unwrap().bind().await.unwrap()
+    }
+
     #[tokio::test]
     async fn a_refused_call_means_that_the_peer_is_busy() {
-        let bind = || {
-            let builder = iroh::Endpoint::builder(iroh::endpoint::presets::Minimal).alpns(vec![ALPN.to_vec()]);
-            let builder = builder.portmapper_config(iroh::endpoint::PortmapperConfig::Disabled);
-            builder.relay_mode(iroh::RelayMode::Disabled).clear_ip_transports().bind_addr("127.0.0.1:0").unwrap().bind()
-        };
-        let caller = bind().await.unwrap();
-        let called = bind().await.unwrap();
+        let (caller, called) = (bind().await, bind().await);
         let addr = EndpointAddr::new(called.id()).with_ip_addr(called.bound_sockets()[0]);
         let refuse = async { called.accept().await.unwrap().refuse() };
         let (outcome, ()) = tokio::join!(connect(&caller, addr, Dialler::new(1).patience(Mesh::Sparse)), refuse);
         assert!(matches!(outcome, Err(DialError::Busy)), "{outcome:?}");
+    }
+
+    #[tokio::test]
+    async fn a_node_with_another_key_is_a_stranger() {
+        let (caller, called) = (bind().await, bind().await);
+        let meant = iroh::SecretKey::from_bytes(&[7; 32]).public();
+        let addr = EndpointAddr::new(meant).with_ip_addr(called.bound_sockets()[0]);
+        let accept = async { called.accept().await.unwrap().await };
+        let (outcome, _) = tokio::join!(connect(&caller, addr, Dialler::new(1).patience(Mesh::Sparse)), accept);
+        assert!(matches!(outcome, Err(DialError::Stranger)), "{outcome:?}");
     }
 
     #[test]

@@ -97,7 +97,10 @@ pub enum JoinError {
         refusal: Refusal,
     },
     /// Nobody could be asked, or nobody could decide.
-    #[error("none of the nodes in the join token accepted this node: {}", .0.iter().join("; "))]
+    #[error(
+        "none of the nodes in the join token accepted this node: {}. `muster doctor TOKEN` says what to check",
+        .0.iter().join("; ")
+    )]
     Unreachable(Vec<SeedFailure>),
     /// The token names nobody.
     #[error("the join token names no node to connect to; create a new one with `muster token create`")]

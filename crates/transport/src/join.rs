@@ -8,7 +8,7 @@ use dialling::{JoinRetries, Patience};
 use wire::{Hello, HelloAck, HelloPurpose, JoinAccepted, JoinRequest, PROTOCOL_VERSION, Refusal, TokenSeed};
 
 use crate::close;
-use crate::dial::{DialError, connect, duration, endpoint_addr, millis, say_hello};
+use crate::dial::{DialError, duration, endpoint_addr, millis, say_hello};
 use crate::error::{JoinError, SeedFailure};
 use crate::limits::{JOIN_ANSWER_BYTES_MAX, JOIN_DEADLINE};
 use crate::transport::Shared;
@@ -69,7 +69,7 @@ pub async fn join(
 
 async fn ask(shared: &Shared, seed: &TokenSeed, hello: &Hello, patience: Patience) -> Result<JoinAccepted, DialError> {
     let addr = endpoint_addr(seed.endpoint, &seed.direct, seed.relay_url.as_deref())?;
-    let conn = connect(&shared.endpoint, addr, patience).await?;
+    let conn = shared.connect(addr, patience).await?;
     let wait = Duration::from_millis(JOIN_DEADLINE.0) + MARGIN;
     let answer = say_hello(&conn, hello, JOIN_ANSWER_BYTES_MAX, wait).await;
     close::close(&conn, close::GOODBYE, "understood");

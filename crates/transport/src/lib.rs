@@ -31,6 +31,7 @@
 mod accept;
 mod close;
 mod dial;
+mod endpoint;
 mod error;
 mod frame;
 mod identity;
@@ -48,6 +49,7 @@ mod tcp;
 mod transport;
 mod turnstile;
 
+pub use endpoint::check_relay;
 pub use error::{IdentityError, JoinError, SeedFailure, TransportError};
 pub use identity::Identity;
 pub use inbox::{Inbox, Incoming, Split};
@@ -57,7 +59,7 @@ pub use peer::PeerStatus;
 pub use roster::{Departed, Local, Members};
 pub use streams::PeerStream;
 pub use tcp::NoTcp;
-pub use transport::{Inboxes, Transport, TransportConfig, check_relay};
+pub use transport::{Inboxes, Transport, TransportConfig};
 
 /// The application protocol in TLS's ALPN. Versions are told apart in the hello, where a refusal can carry a reason.
 pub const ALPN: &[u8] = b"muster/peer";

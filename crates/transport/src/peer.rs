@@ -52,6 +52,10 @@ pub struct PeerStatus {
     pub last_error: Option<String>,
     /// It answered the last dial, but was starting or did not know of this node yet.
     pub was_dialled_early: bool,
+    /// At the last dial, a node with another key answered at its address.
+    pub has_stranger: bool,
+    /// The address from which its own connection comes.
+    pub calls_from: Option<std::net::SocketAddr>,
     /// Why bulk data goes to it over QUIC, in whole or in part; None if all of it goes over TCP.
     pub without_tcp: Option<NoTcp>,
 }
@@ -101,6 +105,7 @@ struct Link {
     /// Which processes may speak for the peer.
     known: Known,
     last_error: Option<String>,
+    has_stranger: bool,
     /// Since when all dials have come too early for the peer.
     early_since: Option<Instant>,
     last_hang_up: Option<Instant>,
@@ -310,10 +315,15 @@ impl Peer {
     pub fn unreachable(&self, error: &DialError) {
         let mut link = self.link.lock();
         link.last_error = Some(error.to_string());
+        link.has_stranger = matches!(error, DialError::Stranger);
         link.early_since = error.is_early().then(|| link.early_since.unwrap_or_else(Instant::now));
         link.lost_at.get_or_insert_with(Instant::now);
         self.drop_stale();
         self.attempted.notify_waiters();
+    }
+
+    pub fn has_stranger(&self) -> bool {
+        self.link.lock().has_stranger
     }
 
     fn drop_stale(&self) {
@@ -450,8 +460,18 @@ impl Peer {
             bytes_out: channels.iter().map(|it| it.bytes_out.get()).sum(),
             last_error: link.last_error.clone(),
             was_dialled_early: link.early_since.is_some_and(|at| at.elapsed() < START_MAX),
+            has_stranger: link.has_stranger && link.connected_since.is_none(),
+            calls_from: link.incoming.as_ref().and_then(|(conn, _)| direct_address(conn)),
             without_tcp: link.without_tcp(),
         }
+    }
+}
+
+/// The other end of the path in use, unless that is a relay.
+pub fn direct_address(conn: &Connection) -> Option<std::net::SocketAddr> {
+    match conn.paths().iter().find(|path| path.is_selected())?.remote_addr() {
+        iroh::TransportAddr::Ip(address) => Some(*address),
+        _ => None,
     }
 }
 

@@ -2,28 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{SocketAddr, UdpSocket};
-use std::sync::atomic::AtomicU16;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use base::{ClusterVersion, EndpointId, Incarnation, Mesh, Millis, NodeId};
-use dialling::Patience;
+use base::{ClusterVersion, EndpointId, Incarnation, Mesh, NodeId};
 use futures::future::BoxFuture;
-use iroh::endpoint::{
-    AfterHandshakeOutcome, Connection, EndpointHooks, IdleTimeout, PortmapperConfig, QuicTransportConfig,
-    QuicTransportConfigBuilder, Side, VarInt, presets,
-};
-use iroh::{Endpoint, RelayMode, RelayUrl};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use runtime::{IoThreads, LogLimiter, PriorityRuntime, Registry, Supervisor, SupervisorError, TaskContext, TaskSpec};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
-use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
-use url::Url;
 use wire::{Channel, JoinAccepted, JoinRequest, PeerMessage, TokenSeed};
 
+use crate::endpoint::Rebinding;
 use crate::error::{JoinError, TransportError};
 use crate::inbox::{Delivery, Inbox, Split};
 use crate::join::Rounds;
@@ -34,22 +27,12 @@ use crate::roster::{Departed, Local, Members, Roster};
 use crate::streams::{self, Acceptor, PeerStream};
 use crate::tcp::{self, Listener, Tls};
 use crate::turnstile::Turnstile;
-use crate::{ALPN, Identity, accept, close, dial, join};
+use crate::{Identity, accept, dial, join};
 
 /// The same warning is logged again after this long.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// Different warnings that are logged in that time.
 const LOG_LINES_MAX: usize = 256;
-
-/// Callers keep their connections alive themselves, more often than this.
-const CALLED_KEEP_ALIVE: Millis = Millis(2_000);
-/// Assumed until it is measured. QUIC repeats a first packet after three times this, and the standard's third of a second
-/// would make every lost one cost a second.
-const INITIAL_RTT: Duration = Duration::from_millis(100);
-/// What somebody who has not said hello may have under way to this node, in bytes.
-const STRANGER_RECEIVE_WINDOW: VarInt = VarInt::from_u32(128 << 10);
-/// How long closing may take.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How to start.
 #[derive(Clone, Debug)]
@@ -86,7 +69,7 @@ pub struct Transport {
 
 /// What all tasks of the transport share.
 pub struct Shared {
-    pub endpoint: Endpoint,
+    pub endpoint: Rebinding,
     pub gate: Arc<Gate>,
     pub delivery: Delivery,
     pub metrics: NodeMetrics,
@@ -136,21 +119,6 @@ impl Gate {
     }
 }
 
-#[derive(Debug)]
-struct Doorkeeper(Arc<Gate>);
-
-impl EndpointHooks for Doorkeeper {
-    /// Whether a stranger wants to join shows only in its hello, so a few strangers pass; the rest end here.
-    async fn after_handshake<'a>(&'a self, conn: &'a Connection) -> AfterHandshakeOutcome {
-        let outgoing = conn.side() == Side::Client;
-        let member = || self.0.roster().is_member(&EndpointId(*conn.remote_id().as_bytes()));
-        if outgoing || member() || self.0.strangers.available_permits() > 0 {
-            return AfterHandshakeOutcome::Accept;
-        }
-        AfterHandshakeOutcome::Reject { error_code: close::BUSY, reason: close::TOO_MANY_STRANGERS.into() }
-    }
-}
-
 impl Transport {
     /// Binds and starts taking calls. Members may call once [`set_local`](Self::set_local) and
     /// [`set_members`](Self::set_members) said who they are. Must be called within a tokio runtime, which then accepts
@@ -173,11 +141,10 @@ impl Transport {
         supervisor: &Supervisor,
         registry: &Registry,
     ) -> Result<(Transport, Inboxes), TransportError> {
-        probe(config.listen)?;
         let gate = Arc::new(Gate::new());
         let network = PriorityRuntime::start("network").map_err(TransportError::Thread)?;
-        let endpoint = bind_endpoint(&config, &gate, network.handle()).await?;
-        let listener = listen_tcp(&config, &endpoint).await;
+        let endpoint = Rebinding::bind(config.clone(), gate.clone(), network.handle()).await?;
+        let listener = listen_tcp(&config, endpoint.address()).await;
         let (delivery, inboxes) = Delivery::new();
         let shared = Arc::new(Shared {
             endpoint,
@@ -252,13 +219,20 @@ impl Transport {
     /// Where it listens, with the port that was taken.
     #[must_use]
     pub fn listen_addrs(&self) -> Vec<SocketAddr> {
-        self.shared.endpoint.bound_sockets()
+        vec![self.shared.endpoint.address()]
+    }
+
+    /// Offers peers this TCP port in place of its own, because a gateway translates it.
+    pub fn advertise_port(&self, port: u16) {
+        if self.shared.tcp_port.load(Ordering::Relaxed) != 0 {
+            self.shared.tcp_port.store(port, Ordering::Relaxed);
+        }
     }
 
     /// Says who this node is, once it has formed or joined a cluster. Peers that were waiting are dialled.
     pub fn set_local(&self, local: Local) {
         self.shared.gate.roster.write().local = Some(local);
-        self.shared.peers.read().values().for_each(|peer| peer.wake.notify_one());
+        self.shared.wake_peers();
     }
 
     /// Says at which version the cluster is: from now on whoever cannot work at it is refused.
@@ -392,6 +366,11 @@ impl Transport {
 }
 
 impl Shared {
+    /// Dials the peers at once that are waiting to be tried again.
+    pub fn wake_peers(&self) {
+        self.peers.read().values().for_each(|peer| peer.wake.notify_one());
+    }
+
     pub fn peer(&self, node: NodeId) -> Option<Arc<Peer>> {
         self.peers.read().get(&node).cloned()
     }
@@ -401,18 +380,11 @@ fn task_name(node: NodeId) -> String {
     format!("transport/peer/{node}")
 }
 
-/// iroh reports a port in use only in words, so the port is tried beforehand.
-fn probe(address: SocketAddr) -> Result<(), TransportError> {
-    match UdpSocket::bind(address) {
-        Ok(_) => Ok(()),
-        Err(error) if error.kind() == io::ErrorKind::AddrInUse => Err(TransportError::AddressInUse(address)),
-        Err(source) => Err(TransportError::Listen { address, source }),
-    }
-}
-
 /// A port that cannot be had is no error: peers then send everything over QUIC.
-async fn listen_tcp(config: &TransportConfig, endpoint: &Endpoint) -> Option<Listener> {
-    let address = *endpoint.bound_sockets().first().filter(|_| config.tcp)?;
+async fn listen_tcp(config: &TransportConfig, address: SocketAddr) -> Option<Listener> {
+    if !config.tcp {
+        return None;
+    }
     let bound = Listener::bind(address, config.listen.port() == 0).await;
     let warn = |error: &io::Error| {
         tracing::warn!(%address, %error, "cannot listen for other nodes on TCP, so they replicate over QUIC, which \
@@ -421,73 +393,9 @@ async fn listen_tcp(config: &TransportConfig, endpoint: &Endpoint) -> Option<Lis
     bound.inspect_err(warn).ok()
 }
 
-async fn bind_endpoint(
-    config: &TransportConfig,
-    gate: &Arc<Gate>,
-    network: &Handle,
-) -> Result<Endpoint, TransportError> {
-    let address = config.listen;
-    let failed = |reason: String| TransportError::Endpoint { address, reason };
-    let relay = match &config.relay {
-        None => RelayMode::Disabled,
-        Some(url) => RelayMode::custom([parse_relay(url)?]),
-    };
-    let builder = Endpoint::builder(presets::Minimal)
-        .secret_key(config.identity.secret_key())
-        .alpns(vec![ALPN.to_vec()])
-        .relay_mode(relay)
-        .clear_address_lookup()
-        .portmapper_config(PortmapperConfig::Disabled)
-        .transport_config(quic_config(Patience::IDLE_MAX, CALLED_KEEP_ALIVE).build())
-        .hooks(Doorkeeper(gate.clone()))
-        .clear_ip_transports()
-        .bind_addr(address)
-        .map_err(|error| failed(error.to_string()))?;
-    // iroh spawns its drivers where it is polled: they belong on the network thread.
-    let bound = network.spawn(builder.bind()).await.map_err(|error| failed(error.to_string()))?;
-    bound.map_err(|error| failed(format!("{error:#}")))
-}
-
-/// Whether `url` names a relay: scheme, host and maybe port, since it is asked for paths of its own. Every member learns it,
-/// so nothing secret belongs into it.
-///
-/// # Errors
-/// [`TransportError::Relay`], with what is wrong.
-pub fn check_relay(url: &str) -> Result<(), TransportError> {
-    parse_relay(url).map(drop)
-}
-
-fn parse_relay(url: &str) -> Result<RelayUrl, TransportError> {
-    let wrong = |reason: String| TransportError::Relay { url: url.to_owned(), reason };
-    // Read as a URL first: the error of `RelayUrl` does not say why it is none.
-    let relay = RelayUrl::from(Url::parse(url).map_err(|error| wrong(error.to_string()))?);
-    if !matches!(relay.scheme(), "http" | "https") {
-        return Err(wrong(format!("it must begin with https: or http:, not {}:", relay.scheme())));
-    }
-    let user = !relay.username().is_empty() || relay.password().is_some();
-    if user || relay.path() != "/" || relay.query().is_some() || relay.fragment().is_some() {
-        return Err(wrong("give only scheme, host and port".to_owned()));
-    }
-    Ok(relay)
-}
-
-/// Windows stay at their defaults except where they are smaller: stream windows of 8 MiB and more break connections.
-/// Streams of frames are allowed only after the hello was accepted. The shorter `idle` of the two sides holds.
-pub fn quic_config(idle: Millis, keep_alive: Millis) -> QuicTransportConfigBuilder {
-    QuicTransportConfig::builder()
-        .max_idle_timeout(Some(IdleTimeout::from(VarInt::from_u32(u32::try_from(idle.0).unwrap_or(u32::MAX)))))
-        .keep_alive_interval(Duration::from_millis(keep_alive.0))
-        .initial_rtt(INITIAL_RTT)
-        .max_concurrent_bidi_streams(VarInt::from_u32(1))
-        .max_concurrent_uni_streams(VarInt::from_u32(0))
-        .receive_window(STRANGER_RECEIVE_WINDOW)
-        .datagram_receive_buffer_size(None)
-}
-
 /// Holds the endpoint until the node stops, then closes it, so that peers hear of it at once.
 async fn close_at_end(shared: Arc<Shared>, context: TaskContext) -> runtime::TaskResult {
     context.cancel.cancelled().await;
-    // Peers that do not acknowledge in time find out by their idle timeout.
-    let _ = timeout(CLOSE_TIMEOUT, shared.endpoint.close()).await;
+    shared.endpoint.close().await;
     Ok(())
 }

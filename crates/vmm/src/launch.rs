@@ -158,6 +158,13 @@ pub(crate) async fn launch(
         (None, Some(template), _) => (template.memory_padding.unwrap_or(0), template.cpu_model.clone()),
         (None, None, Some(mobility)) => {
             let cpu_model = mobility.cpu_model.clone().filter(|_| hypervisor.accelerator == Accelerator::Kvm);
+            // On `q35`, the machine's version decides on the revision.
+            let cpu_model = match cpu_model {
+                Some(model) if Machine::of(spec.options.as_deref()) == Machine::Micro => {
+                    Some(qemu::pinned_cpu_model(&hypervisor, model).await)
+                }
+                model => model,
+            };
             (machine::padding_for(&machine::platform(&hypervisor)), cpu_model)
         }
         (None, None, None) => (0, None),

@@ -15,7 +15,7 @@ use metadata::{ClusterKey, KeyCopies};
 use ports::{BeamOutcome, BeamRequest};
 
 pub use crate::balance::survey::ReplicaCounters;
-pub use crate::links::source::{Source, Sources};
+pub use crate::links::source::{Source, SourceSay, Sources};
 use crate::{AuditBacklog, Result, Stream};
 
 /// The ports besides those of [`Context`](crate::Context).

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use futures::{FutureExt, StreamExt, TryStreamExt};
+use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
 use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
@@ -104,18 +104,23 @@ impl Backend for Objects {
         Box::pin(async move {
             let path = Path::from(path);
             let payload = PutPayload::from(bytes);
-            if let Some(objects) = &self.with_checksums
-                && !self.checksums_refused.load(Ordering::Relaxed)
-            {
-                match self.request("write to", objects.put(&path, payload.clone())).await {
-                    // The request's signature covers the content in either case.
-                    Err(Error::Failed { reason, .. }) if s3::refuses_checksums(&reason) => {
-                        self.checksums_refused.store(true, Ordering::Relaxed);
-                    }
-                    outcome => return outcome.map(drop),
-                }
+            let plain = || self.request("write to", self.objects.put(&path, payload.clone())).map_ok(drop);
+            let Some(objects) =
+                self.with_checksums.as_ref().filter(|_| !self.checksums_refused.load(Ordering::Relaxed))
+            else {
+                return plain().await;
+            };
+            let mut is_refused = false;
+            let put = objects.put(&path, payload.clone());
+            let put = put.inspect_err(|error| is_refused = s3::is_refusal(&error.to_string()));
+            let outcome = self.request("write to", put).await;
+            // Services that do not know the header refuse it in many ways. The signature covers the content in either case.
+            if !is_refused {
+                return outcome.map(drop);
             }
-            self.request("write to", self.objects.put(&path, payload)).await.map(drop)
+            plain().await?;
+            self.checksums_refused.store(true, Ordering::Relaxed);
+            Ok(())
         })
     }
 

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::TryStreamExt;
 use object_store::aws::AmazonS3Builder;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use object_store::{BackoffConfig, ClientOptions, RetryConfig};
 use parking_lot::Mutex;
+use tls::outgoing::{Client, following_redirects};
 use tokio::time::Instant;
 use url::Url;
 
@@ -19,6 +21,15 @@ use crate::limits::{STORE_CONTACT_MAX, STORE_REQUEST_TIMEOUT, STORE_RETRY_AFTER_
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
 const BACKOFF: BackoffConfig =
     BackoffConfig { init_backoff: Duration::from_millis(200), max_backoff: Duration::from_secs(4), base: 3.0 };
+
+type Outcome = std::result::Result<HttpResponse, HttpError>;
+
+/// The library does not repeat a request after this kind of error.
+const FINAL: HttpErrorKind = HttpErrorKind::Unknown;
+const ERROR_BYTES_MAX: usize = 64 << 10;
+/// The codes of errors that go away by themselves begin like this.
+const TRANSIENT_CODES: [&str; 5] =
+    ["RequestTimeout", "PriorRequestNotComplete", "OperationAborted", "Throttl", "SlowDown"];
 
 /// How S3 is reached. Not `Debug`, because of the key.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -53,8 +64,6 @@ pub(super) fn builder(bucket: &str, options: &S3Options) -> Result<AmazonS3Build
     if !is_word(region) {
         return invalid("a region is a name such as eu-central-1");
     }
-    tls::http::install_crypto_provider();
-    let client = ClientOptions::new().with_timeout(STORE_REQUEST_TIMEOUT).with_connect_timeout(CONNECT_WITHIN);
     let mut builder = AmazonS3Builder::new()
         .with_bucket_name(bucket)
         .with_region(region)
@@ -63,8 +72,7 @@ pub(super) fn builder(bucket: &str, options: &S3Options) -> Result<AmazonS3Build
         .with_virtual_hosted_style_request(options.virtual_host)
         .with_disable_bulk_delete(true)
         .with_retry(RetryConfig { backoff: BACKOFF, max_retries: usize::MAX, retry_timeout: STORE_RETRY_MAX })
-        .with_http_connector(Pacer::default())
-        .with_client_options(client);
+        .with_http_connector(Pacer::default());
     if let Some(token) = &options.session_token {
         builder = builder.with_token(token);
     }
@@ -91,10 +99,9 @@ pub(super) fn endpoint(given: &str, subdomain: Option<&str>) -> Result<Url> {
     Ok(url)
 }
 
-/// Whether a PUT may have failed for its header `x-amz-checksum-sha256`, which some services do not support.
-pub(super) fn refuses_checksums(reason: &str) -> bool {
-    let reason = reason.to_ascii_lowercase();
-    ["unsupported", "not supported", "notimplemented", "invalidargument"].iter().any(|word| reason.contains(word))
+/// Whether the library's error stands for a status from 400 to 499, or for 501.
+pub(super) fn is_refusal(error: &str) -> bool {
+    error.split_once("status code: ").is_some_and(|(_, status)| status.starts_with('4') || status.starts_with("501"))
 }
 
 /// The remedy for an error of S3, as the end of a sentence.
@@ -106,6 +113,8 @@ pub(super) fn remedy(reason: &str) -> &'static str {
         "; check `--access-key-id`; a temporary key also needs `--session-token-file`"
     } else if mentions(&["virtual host", "virtual-host", "virtualhost", "pathstyle"]) {
         "; add `--virtual-host`"
+    } else if mentions(&["redirect without location"]) {
+        "; name the bucket's region with `--region`"
     } else {
         ""
     }
@@ -123,34 +132,82 @@ struct Pace {
 
 #[derive(Debug)]
 struct PacedClient {
-    client: HttpClient,
+    client: Client,
+    sender: HttpClient,
     pacer: Pacer,
     opened: Instant,
 }
 
 impl HttpConnector for Pacer {
-    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let client = ReqwestConnector::default().connect(options)?;
-        Ok(HttpClient::new(PacedClient { client, pacer: self.clone(), opened: Instant::now() }))
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        let client = Client::new(tls::Authorities::of_host(), |builder| {
+            following_redirects(builder).timeout(STORE_REQUEST_TIMEOUT).connect_timeout(CONNECT_WITHIN)
+        });
+        let sender = HttpClient::new(client.for_library());
+        Ok(HttpClient::new(PacedClient { client, sender, pacer: self.clone(), opened: Instant::now() }))
     }
 }
 
 #[async_trait::async_trait]
 impl HttpService for PacedClient {
-    async fn call(&self, request: HttpRequest) -> std::result::Result<HttpResponse, HttpError> {
+    /// The library counts its patience from the start of a request, and so gives a slow one no second attempt.
+    async fn call(&self, request: HttpRequest) -> Outcome {
+        let began = Instant::now();
+        let outcome = self.attempt(request.clone()).await;
+        let is_transient = match &outcome {
+            Ok(response) => rpc::retry::is_transient(response.status().as_u16()),
+            Err(error) => error.kind() != FINAL,
+        };
+        if is_transient && began.elapsed() >= STORE_RETRY_MAX / 2 { self.attempt(request).await } else { outcome }
+    }
+}
+
+impl PacedClient {
+    async fn attempt(&self, request: HttpRequest) -> Outcome {
         let not_before = self.pacer.0.lock().not_before;
         if let Some(time) = not_before {
             tokio::time::sleep_until(time).await;
         }
-        let response = self.client.execute(request).await.map_err(|error| {
-            // A mistyped endpoint is reported before the caller's deadline. The library does not repeat this kind of error.
+        let url = Url::parse(&request.uri().to_string()).map_err(|error| HttpError::new(FINAL, error))?;
+        let response = self.sender.execute(request).await.map_err(|error| {
+            let failure = self.client.failed(&url, &error);
+            // A mistyped endpoint is reported before the caller's deadline.
             let is_absent = !self.pacer.0.lock().has_answered && self.opened.elapsed() >= STORE_CONTACT_MAX;
-            if is_absent { HttpError::new(HttpErrorKind::Unknown, error) } else { error }
+            HttpError::new(if is_absent || failure.cause.is_lasting() { FINAL } else { error.kind() }, failure)
         })?;
+        self.client.answered(&url, response.status()).map_err(|failure| HttpError::new(FINAL, failure))?;
         let asked = rpc::retry::retry_after(|name| response.headers().get(name)?.to_str().ok());
-        let mut pace = self.pacer.0.lock();
-        pace.has_answered = true;
-        pace.not_before = pace.not_before.max(asked.map(|pause| Instant::now() + pause.min(STORE_RETRY_AFTER_MAX)));
-        Ok(response)
+        {
+            let mut pace = self.pacer.0.lock();
+            pace.has_answered = true;
+            let until = asked.map(|pause| Instant::now() + pause.min(STORE_RETRY_AFTER_MAX));
+            pace.not_before = pace.not_before.max(until);
+        }
+        if !url.query_pairs().any(|(key, _)| key == "list-type") || !response.status().is_success() {
+            return mark_transient_error(response).await;
+        }
+        // The library does not repeat a listing that breaks off in its body.
+        let (head, body) = response.into_parts();
+        let broke_off = |error| HttpError::new(HttpErrorKind::Interrupted, self.client.failed(&url, &error));
+        Ok(HttpResponse::from_parts(head, body.bytes().await.map_err(broke_off)?.into()))
     }
+}
+
+/// S3 gives some transient errors a status of 400 or 409. They get 503 here, so that the library repeats the request.
+async fn mark_transient_error(response: HttpResponse) -> Outcome {
+    if !matches!(response.status().as_u16(), 400 | 409) {
+        return Ok(response);
+    }
+    let (mut head, body) = response.into_parts();
+    let (mut chunks, mut document) = (body.bytes_stream(), Vec::new());
+    while document.len() < ERROR_BYTES_MAX
+        && let Some(chunk) = chunks.try_next().await?
+    {
+        document.extend(chunk);
+    }
+    let text = String::from_utf8_lossy(&document);
+    if TRANSIENT_CODES.iter().any(|code| text.contains(&format!("<Code>{code}"))) {
+        head.status = 503.try_into().expect("that is a status");
+    }
+    Ok(HttpResponse::from_parts(head, document.into()))
 }

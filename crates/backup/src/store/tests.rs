@@ -38,12 +38,51 @@ async fn a_put_has_a_checksum_unless_that_is_refused() {
     let locked = served(move |head| if has_checksum(head) { STORED } else { "400 No\r\n\r\n" }).await;
     locked.put("a", Vec::new()).await.unwrap();
 
-    let mut refusals = ["400 No\r\n\r\nUnsupported header 'x-amz-checksum-sha256' received"].into_iter();
-    let older =
-        served(move |head| if has_checksum(head) { refusals.next().unwrap_or("403 Again\r\n\r\n") } else { STORED })
-            .await;
-    older.put("a", Vec::new()).await.unwrap();
-    older.put("b", Vec::new()).await.unwrap();
+    for refusal in ["400 No\r\n\r\nUnsupported header", "403 No\r\n\r\n<Code>SignatureDoesNotMatch</Code>"] {
+        let mut refusals = [refusal].into_iter();
+        let answer =
+            move |head: &str| if has_checksum(head) { refusals.next().expect("it is tried once") } else { STORED };
+        let older = served(answer).await;
+        older.put("a", Vec::new()).await.unwrap();
+        older.put("b", Vec::new()).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_transient_error_is_repeated_whatever_its_status() {
+    let mut troubles =
+        ["400 No\r\n\r\n<Code>RequestTimeout</Code>", "409 No\r\n\r\n<Code>OperationAborted</Code>"].into_iter();
+    let store = served(move |_| troubles.next().unwrap_or("404 No\r\n\r\n")).await;
+    assert_eq!(store.get("a").await, Ok(None));
+}
+
+#[tokio::test]
+async fn a_listing_that_breaks_off_is_repeated() {
+    let mut troubles = ["200 OK\r\ncontent-length: 99\r\n\r\n<ListBucket"].into_iter();
+    let store = served(move |_| troubles.next().unwrap_or("200 OK\r\n\r\n<ListBucketResult></ListBucketResult>")).await;
+    assert!(store.list("chunks").await.unwrap().is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "part of the long suite"]
+async fn a_request_that_fails_late_is_repeated() {
+    let mut troubles = ["400 No\r\n\r\n<Code>RequestTimeout</Code>"].into_iter();
+    let late = move |_: &str| {
+        troubles.next().inspect(|_| std::thread::sleep(crate::limits::STORE_RETRY_MAX)).unwrap_or(STORED)
+    };
+    served(late).await.put("a", Vec::new()).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_redirect_is_followed() {
+    let store =
+        served(
+            |head| {
+                if head.starts_with("GET /there ") { "404 No\r\n\r\n" } else { "307 On\r\nlocation: /there\r\n\r\n" }
+            },
+        )
+        .await;
+    assert_eq!(store.get("a").await, Ok(None));
 }
 
 #[tokio::test]

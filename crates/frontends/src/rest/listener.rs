@@ -32,7 +32,9 @@ impl Listener {
     pub(super) async fn accept(&mut self) -> io::Result<Accepted> {
         match self {
             Listener::Tcp(listener, acceptor) => {
-                listener.accept().await.map(|(stream, peer)| Accepted::Tcp(stream, peer, acceptor.clone()))
+                let (stream, peer) = listener.accept().await?;
+                // A listener on `[::]` shows IPv4 clients with IPv6 addresses.
+                Ok(Accepted::Tcp(stream, (peer.ip().to_canonical(), peer.port()).into(), acceptor.clone()))
             }
             Listener::Unix(listener) => listener.accept().await.map(|(stream, _)| Accepted::Unix(stream)),
             Listener::Guests(arrivals) => match arrivals.recv().await {

@@ -25,15 +25,8 @@ impl Session<'_> {
     pub fn authorized(&self, request: RequestBuilder) -> RequestBuilder {
         match &*self.authorization.borrow() {
             Authorization::Anonymous => request,
-            Authorization::Basic => self.with_password(request),
+            Authorization::Basic => with_password(request, self.login.as_ref()),
             Authorization::Bearer(token) => request.bearer_auth(token),
-        }
-    }
-
-    fn with_password(&self, request: RequestBuilder) -> RequestBuilder {
-        match &self.login {
-            Some((user, password)) => request.basic_auth(user, Some(password)),
-            None => request,
         }
     }
 
@@ -43,9 +36,11 @@ impl Session<'_> {
         if !self.is_own(response) {
             return Ok(());
         }
-        let challenges = response.headers().get_all(WWW_AUTHENTICATE);
-        let authorization = match challenges.iter().find_map(|header| bearer_parameters(header.to_str().ok()?)) {
-            Some(challenge) => Authorization::Bearer(self.token(response.url(), &challenge)?),
+        let authorization = match bearer_challenge(response) {
+            Some(challenge) => {
+                let scope = format!("repository:{}:pull", self.reference.repository());
+                Authorization::Bearer(self.token(response.url(), &challenge, &scope, self.login.as_ref())?)
+            }
             None if response.status() == StatusCode::UNAUTHORIZED => Authorization::Basic,
             None => return Ok(()),
         };
@@ -53,19 +48,34 @@ impl Session<'_> {
         Ok(())
     }
 
-    fn token(&self, registry: &Url, challenge: &BTreeMap<String, String>) -> Attempt<String> {
+    /// Answers the challenge of a host to which the registry has redirected. Public registries want a token from anybody.
+    pub fn visit_anonymously(&self, response: &Response) -> Attempt<()> {
+        let Some(challenge) = bearer_challenge(response) else { return Ok(()) };
+        // The repository may have another name there.
+        let own_scope = format!("repository:{}:pull", self.reference.repository());
+        let token = self.token(response.url(), &challenge, challenge.get("scope").unwrap_or(&own_scope), None)?;
+        self.foreign_tokens.borrow_mut().insert(response.url().origin().ascii_serialization(), token);
+        Ok(())
+    }
+
+    fn token(
+        &self,
+        registry: &Url,
+        challenge: &BTreeMap<String, String>,
+        scope: &str,
+        login: Option<&(String, String)>,
+    ) -> Attempt<String> {
         let unusable = |what| self.failed(ErrorCode::FailedPrecondition, what);
         let realm = challenge.get("realm").and_then(|realm| Url::parse(realm).ok());
         let mut realm = realm.ok_or_else(|| unusable("wants a token, but names no token service"))?;
-        if self.login.is_some() && !may_get_login(registry, &realm, self.insecure) {
+        if login.is_some() && !may_get_login(registry, &realm, self.insecure) {
             let what = "names a token service without TLS, so the login was not sent: give that service an https \
                         address, or use `muster image pull --insecure`";
             return Err(unusable(what).into());
         }
-        let scope = format!("repository:{}:pull", self.reference.repository());
-        let mut fields = vec![("scope", scope.as_str())];
+        let mut fields = vec![("scope", scope)];
         fields.extend(challenge.get("service").map(|service| ("service", service.as_str())));
-        let request = match &self.login {
+        let request = match login {
             Some((user, token)) if user == IDENTITY_TOKEN_USER => {
                 fields.extend([("grant_type", "refresh_token"), ("refresh_token", token), ("client_id", "muster")]);
                 let form = Serializer::new(String::new()).extend_pairs(fields).finish();
@@ -73,7 +83,7 @@ impl Session<'_> {
             }
             _ => {
                 realm.query_pairs_mut().extend_pairs(fields);
-                self.with_password(self.client.get(realm))
+                with_password(self.client.get(realm), login)
             }
         };
         let response = self.send(request, "has a token service that ")?;
@@ -85,6 +95,17 @@ impl Session<'_> {
         let token = field("token").or(field("access_token"));
         Ok(token.ok_or_else(|| unusable("has a token service that sends no token"))?.to_owned())
     }
+}
+
+fn with_password(request: RequestBuilder, login: Option<&(String, String)>) -> RequestBuilder {
+    match login {
+        Some((user, password)) => request.basic_auth(user, Some(password)),
+        None => request,
+    }
+}
+
+fn bearer_challenge(response: &Response) -> Option<BTreeMap<String, String>> {
+    response.headers().get_all(WWW_AUTHENTICATE).iter().find_map(|header| bearer_parameters(header.to_str().ok()?))
 }
 
 /// Whether a token service may get the login. A login for a registry with TLS is sent only with TLS.

@@ -1,15 +1,16 @@
 //! Requests to one registry: bounded in time and size, and repeated while it is in trouble.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use base::ErrorCode;
 use oci_client::Reference;
 use reqwest::header::{AUTHORIZATION, LOCATION};
-use reqwest::{Client, Request, RequestBuilder, Response, StatusCode};
+use reqwest::{Request, RequestBuilder, Response, StatusCode};
 use serde_json::Value;
-use tls::http::root_cause;
+use tls::outgoing::{Client, Unreachable, root_cause};
 use tokio::runtime::Runtime;
 
 use super::login::Authorization;
@@ -24,22 +25,27 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 const CANCEL_CHECK: Duration = Duration::from_millis(500);
 /// Redirects that one request follows.
 const REDIRECTS_MAX: usize = 10;
+/// The library would name `index.docker.io`, which Docker's list for firewalls lacks.
+const DOCKER_HUB: &str = "registry-1.docker.io";
 
 /// A failed attempt.
 pub(super) struct Failure {
     error: Error,
     retry_after: Option<Duration>,
+    /// Why there was no response.
+    unreachable: Option<Box<Unreachable>>,
 }
 
 impl Failure {
     pub fn is_transient(&self) -> bool {
         self.error.code() == ErrorCode::Unreachable
+            && !self.unreachable.as_ref().is_some_and(|why| why.cause.is_lasting())
     }
 }
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
-        Failure { error, retry_after: None }
+        Failure { error, retry_after: None, unreachable: None }
     }
 }
 
@@ -56,6 +62,8 @@ pub(super) struct Session<'a> {
     /// Whether the user has allowed plain HTTP.
     pub insecure: bool,
     pub authorization: RefCell<Authorization>,
+    /// The anonymous tokens of the hosts to which the registry redirects, by their origins.
+    pub foreign_tokens: RefCell<BTreeMap<String, String>>,
     pub job: &'a Job,
 }
 
@@ -63,19 +71,14 @@ impl<'a> Session<'a> {
     pub fn open(reference: Reference, login: Option<(String, String)>, insecure: bool, job: &'a Job) -> Result<Self> {
         let host = reference.registry().split(':').next().unwrap_or_default();
         let is_loopback = host == "localhost" || host.parse().is_ok_and(|address: Ipv4Addr| address.is_loopback());
-        let builder = tls::http::client().connect_timeout(CONNECT_WITHIN);
-        let client = if is_loopback { builder.no_proxy() } else { builder }.build().map_err(|error| {
-            std::io::Error::other(format!(
-                "cannot set up TLS ({}); install ca-certificates on the node",
-                root_cause(&error)
-            ))
-        })?;
+        let client = Client::new(tls::Authorities::of_host(), |builder| builder.connect_timeout(CONNECT_WITHIN));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let authorization = RefCell::new(Authorization::Anonymous);
+        let (root, foreign_tokens) = Default::default();
         let mut session =
-            Session { client, runtime, root: String::new(), reference, login, insecure, authorization, job };
+            Session { client, runtime, root, reference, login, insecure, authorization, foreign_tokens, job };
         let (root, greeting) = session.retry(REGISTRY_CONTACT_MAX, || match session.greet("https") {
-            Err(_) if insecure || is_loopback => session.greet("http"),
+            Err(failure) if insecure || is_loopback => session.greet_without_tls(failure),
             greeted => greeted,
         })?;
         session.root = root;
@@ -88,8 +91,22 @@ impl<'a> Session<'a> {
         Ok(session)
     }
 
+    /// A port with TLS answers plain HTTP with an error, or not at all. Then the certificate is what the user has to know of.
+    fn greet_without_tls(&self, with_tls: Failure) -> Attempt<(String, Response)> {
+        let Some(why) = &with_tls.unreachable else { return self.greet("http") };
+        match self.greet("http") {
+            Ok((root, response)) if response.status() != StatusCode::BAD_REQUEST => {
+                tls::outgoing::forget_failure(&why.address);
+                Ok((root, response))
+            }
+            // This attempt notes the failure for the doctor again.
+            _ if why.cause.is_about_certificate() => self.greet("https"),
+            plain => plain,
+        }
+    }
+
     fn greet(&self, scheme: &str) -> Attempt<(String, Response)> {
-        let root = format!("{scheme}://{}/v2/", self.reference.resolve_registry());
+        let root = format!("{scheme}://{}/v2/", host_of(&self.reference));
         let response = self.exchange(self.client.get(&root), "")?;
         Ok((root, response))
     }
@@ -98,7 +115,7 @@ impl<'a> Session<'a> {
     pub fn retry<T>(&self, patience: Duration, mut attempt: impl FnMut() -> Attempt<T>) -> Result<T> {
         let mut first_failure = None;
         loop {
-            let Failure { error, retry_after } = match attempt() {
+            let Failure { error, retry_after, .. } = match attempt() {
                 Err(failure) if failure.is_transient() => failure,
                 outcome => return outcome.map_err(|failure| failure.error),
             };
@@ -122,8 +139,8 @@ impl<'a> Session<'a> {
             self.send(self.authorized(request), "")
         };
         let mut response = send()?;
-        if response.status() == StatusCode::UNAUTHORIZED && self.is_own(&response) {
-            self.log_in(&response)?;
+        if response.status() == StatusCode::UNAUTHORIZED {
+            if self.is_own(&response) { self.log_in(&response) } else { self.visit_anonymously(&response) }?;
             response = send()?;
         }
         if response.status().is_success() { Ok(response) } else { Err(self.refusal(response).into()) }
@@ -134,45 +151,67 @@ impl<'a> Session<'a> {
         url::Url::parse(&self.root).is_ok_and(|root| root.origin() == response.url().origin())
     }
 
+    /// Continues "the registry NAME" with the host that has answered in its place, if one has.
+    fn other_host(&self, response: &Response) -> String {
+        match self.is_own(response) {
+            true => String::new(),
+            false => {
+                format!("redirects to {}, which ", response.url().authority().rsplit('@').next().unwrap_or_default())
+            }
+        }
+    }
+
     /// Fails if the server does not answer or is in trouble. `subject` continues "the registry NAME" in errors.
     pub fn send(&self, request: RequestBuilder, subject: &str) -> Attempt<Response> {
         self.unless_in_trouble(self.exchange(request, subject)?, subject)
     }
 
     /// Follows redirects itself: the library would send a form with an identity token on to any host.
-    fn exchange(&self, request: RequestBuilder, subject: &str) -> Result<Response> {
-        let unreachable = |error: reqwest::Error| {
-            let what = format!("{subject}cannot be reached from the node: {}", root_cause(&error.without_url()));
-            self.failed(ErrorCode::Unreachable, &what)
-        };
-        let mut request = request.build().map_err(unreachable)?;
-        for _ in 0..=REDIRECTS_MAX {
-            let copy = request.try_clone().expect("no body is a stream");
-            let response = self.wait(async { self.client.execute(copy).await })?.map_err(unreachable)?;
+    fn exchange(&self, request: RequestBuilder, subject: &str) -> Attempt<Response> {
+        let unusable =
+            |error| self.failed(ErrorCode::FailedPrecondition, &format!("{subject}cannot be asked: {error}"));
+        let mut request = request.build().map_err(|error| unusable(root_cause(&error.without_url())))?;
+        for redirects in 0..=REDIRECTS_MAX {
+            let mut copy = request.try_clone().expect("no body is a stream");
+            let token = self.foreign_tokens.borrow().get(&copy.url().origin().ascii_serialization()).cloned();
+            if let Some(token) =
+                token.filter(|_| redirects > 0).and_then(|token| format!("Bearer {token}").parse().ok())
+            {
+                copy.headers_mut().insert(AUTHORIZATION, token);
+            }
+            let subject = if redirects > 0 { "redirects to a host that " } else { subject };
+            let unreachable = |why: Unreachable| Failure {
+                error: self.failed(ErrorCode::Unreachable, &format!("{subject}cannot be reached from the node: {why}")),
+                retry_after: None,
+                unreachable: Some(Box::new(why)),
+            };
+            let response = self.wait(copy.url().clone(), self.client.execute(copy))?.map_err(unreachable)?;
             let location = response.headers().get(LOCATION).filter(|_| response.status().is_redirection());
             match location.and_then(|location| redirected(request, &String::from_utf8_lossy(location.as_bytes()))) {
                 Some(next) => request = next,
                 None => return Ok(response),
             }
         }
-        Err(self.failed(ErrorCode::FailedPrecondition, &format!("{subject}redirects more than {REDIRECTS_MAX} times")))
+        let what = format!("{subject}redirects more than {REDIRECTS_MAX} times");
+        Err(self.failed(ErrorCode::FailedPrecondition, &what).into())
     }
 
     fn unless_in_trouble(&self, response: Response, subject: &str) -> Attempt<Response> {
         let status = response.status();
-        if !matches!(status.as_u16(), 408 | 429 | 500 | 502..) {
+        if !rpc::retry::is_transient(status.as_u16()) {
             return Ok(response);
         }
         let retry_after = rpc::retry::retry_after(|name| response.headers().get(name)?.to_str().ok());
         let when = retry_after.map_or("later".to_owned(), |pause| format!("in {} s", pause.as_secs()));
+        let subject = if subject.is_empty() { &self.other_host(&response) } else { subject };
         let (_, said) = self.complaint(response);
         let what = format!("{subject}answers with HTTP status {status}{said}; try again {when}");
-        Err(Failure { error: self.failed(ErrorCode::Unreachable, &what), retry_after })
+        Err(Failure { error: self.failed(ErrorCode::Unreachable, &what), retry_after, unreachable: None })
     }
 
     /// Reads a manifest, a token or an error.
     pub fn body(&self, mut response: Response) -> Result<Vec<u8>> {
-        self.wait(async {
+        self.wait(response.url().clone(), async {
             let mut body = Vec::new();
             while let Some(chunk) = response.chunk().await.map_err(|error| self.broke_off(&error))? {
                 body.extend_from_slice(&chunk);
@@ -184,7 +223,7 @@ impl<'a> Session<'a> {
         })?
     }
 
-    pub fn wait<T>(&self, answer: impl Future<Output = T>) -> Result<T> {
+    pub fn wait<T>(&self, from: url::Url, answer: impl Future<Output = T>) -> Result<T> {
         let mut answer = Box::pin(answer);
         let began = Instant::now();
         while began.elapsed() < ANSWER_WITHIN {
@@ -193,7 +232,9 @@ impl<'a> Session<'a> {
             }
             self.job.advance(0)?;
         }
-        Err(self.failed(ErrorCode::Unreachable, &format!("did not answer within {} s", ANSWER_WITHIN.as_secs())))
+        let host = from.host_str().unwrap_or_default();
+        Err(self
+            .failed(ErrorCode::Unreachable, &format!("did not answer within {} s at {host}", ANSWER_WITHIN.as_secs())))
     }
 
     /// The code of the first error in a response, and its message as the end of a sentence.
@@ -206,8 +247,13 @@ impl<'a> Session<'a> {
 
     fn refusal(&self, response: Response) -> Error {
         let status = response.status();
+        let other_host = self.other_host(&response);
         let (code, said) = self.complaint(response);
         match (status.as_u16(), code.as_str()) {
+            // A proxy or a firewall may have answered. A login would not be sent there.
+            (401 | 403, _) if !other_host.is_empty() => {
+                self.failed(ErrorCode::PermissionDenied, &format!("{other_host}denies access{said}"))
+            }
             (401 | 403, _) | (_, "DENIED" | "UNAUTHORIZED") => self.denied(),
             (_, "BLOB_UNKNOWN") => {
                 self.failed(ErrorCode::FailedPrecondition, "lacks a part of the image: push it again")
@@ -215,7 +261,8 @@ impl<'a> Session<'a> {
             (404, _) | (_, "MANIFEST_UNKNOWN" | "NAME_UNKNOWN") => {
                 self.failed(ErrorCode::NotFound, "has no such image: check the name and the tag")
             }
-            _ => self.failed(ErrorCode::FailedPrecondition, &format!("answers with HTTP status {status}{said}")),
+            _ => self
+                .failed(ErrorCode::FailedPrecondition, &format!("{other_host}answers with HTTP status {status}{said}")),
         }
     }
 
@@ -233,6 +280,10 @@ impl<'a> Session<'a> {
     }
 }
 
+fn host_of(reference: &Reference) -> &str {
+    if reference.registry() == "docker.io" { DOCKER_HUB } else { reference.registry() }
+}
+
 /// The request that follows a redirect. Another scheme, host or port gets no credentials.
 fn redirected(mut request: Request, location: &str) -> Option<Request> {
     let target = request.url().join(location).ok()?;
@@ -242,4 +293,15 @@ fn redirected(mut request: Request, location: &str) -> Option<Request> {
     }
     *request.url_mut() = target;
     Some(request)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn docker_hub_is_asked_where_docker_asks() {
+        for name in ["nginx", "docker.io/library/nginx", "index.docker.io/nginx"] {
+            assert_eq!(super::host_of(&name.parse().unwrap()), "registry-1.docker.io");
+        }
+        assert_eq!(super::host_of(&"ghcr.io/a/b".parse().unwrap()), "ghcr.io");
+    }
 }

@@ -97,7 +97,8 @@ fn layout(layers: &[Vec<u8>], pack: fn(&[u8]) -> Vec<u8>) -> Vec<u8> {
 
 fn config(architecture: &str, layers: &[Vec<u8>]) -> String {
     let diff_ids: Vec<String> = layers.iter().map(|layer| format!("sha256:{}", sha256(layer))).collect();
-    let config = json!({ "Entrypoint": ["e"], "Cmd": null, "Env": ["A=1"], "User": "app", "StopSignal": "SIGQUIT" });
+    // Docker ignores the case of these names.
+    let config = json!({ "EntryPoint": ["e"], "Cmd": null, "Env": ["A=1"], "user": "app", "StopSignal": "SIGQUIT" });
     json!({ "os": "linux", "architecture": architecture, "config": config, "rootfs": { "diff_ids": diff_ids } })
         .to_string()
 }

@@ -156,6 +156,42 @@ fn what_does_not_match_its_digest_is_refused() {
 }
 
 #[test]
+fn a_host_that_is_redirected_to_gives_its_own_token() {
+    let other = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = other.local_addr().unwrap();
+    std::thread::spawn(move || {
+        for mut stream in other.incoming().flatten() {
+            let lines = BufReader::new(&stream).lines().map_while(io::Result::ok);
+            let head: String = lines.take_while(|line| !line.is_empty()).collect();
+            let challenge =
+                format!("401 No\r\nwww-authenticate: Bearer realm=\"http://{address}/token\",scope=\"there\"");
+            let (status, body) = match (head.contains("/token?scope=there "), head.contains("authorization")) {
+                (true, false) => ("200 OK", br#"{"token": "public"}"#.to_vec()),
+                _ if head.contains("Bearer public") => ("200 OK", tar("a=1")),
+                _ => (challenge.as_str(), Vec::new()),
+            };
+            write!(stream, "HTTP/1.1 {status}\r\nconnection: close\r\n\r\n").unwrap();
+            stream.write_all(&body).unwrap();
+        }
+    });
+    let redirect: &str = format!("307 On\r\nlocation: http://{address}/layer").leak();
+    assert_eq!(pull_as("a", |path| (path == "/layer").then_some(redirect), whole).unwrap(), pull(whole).unwrap());
+}
+
+#[test]
+fn the_host_that_fails_is_named_without_its_signature() {
+    let plain = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = plain.local_addr().unwrap();
+    std::thread::spawn(move || {
+        let answer = |mut stream: TcpStream| stream.write_all(b"HTTP/1.1 400 No\r\n\r\n").map(|()| stream);
+        Vec::from_iter(plain.incoming().flatten().map(answer))
+    });
+    let redirect: &str = format!("307 On\r\nlocation: https://{address}/layer?signature=private").leak();
+    let said = pull_as("a", |path| (path == "/layer").then_some(redirect), whole).unwrap_err().to_string();
+    assert!(said.contains(&format!("{address}: it does not offer TLS")) && !said.contains("private"), "{said}");
+}
+
+#[test]
 fn a_redirect_takes_no_login_to_another_host() {
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = other.local_addr().unwrap();

@@ -41,6 +41,8 @@ const FIND_COORDINATORS: &[Field] = &[always(Fixed(4)), always(StructArray(COORD
 const COORDINATOR: &[Field] = &[always(Text), always(Fixed(4)), always(Text), always(Fixed(6)), always(Text)];
 
 const OFFSET_FETCH: &[Field] = &[always(Fixed(4)), always(StructArray(POSITIONS)), always(Fixed(2))];
+const OFFSETS_OF_GROUPS: &[Field] = &[always(Fixed(4)), always(StructArray(GROUP_OFFSETS))];
+const GROUP_OFFSETS: &[Field] = &[always(Text), always(StructArray(POSITIONS)), always(Fixed(2))];
 const POSITIONS: &[Field] = &[always(Text), always(StructArray(POSITION))];
 const POSITION: &[Field] = &[always(Fixed(16)), always(Text), always(Fixed(2))];
 
@@ -97,11 +99,12 @@ fn layout(key: i16, version: i16) -> Option<(&'static [Field], bool)> {
         (ApiKey::FindCoordinator, 2) => FIND_COORDINATOR,
         (ApiKey::FindCoordinator, 4) => FIND_COORDINATORS,
         (ApiKey::OffsetFetch, 7) => OFFSET_FETCH,
+        (ApiKey::OffsetFetch, 8) => OFFSETS_OF_GROUPS,
         (ApiKey::DescribeShareGroupOffsets, 0) => SHARE_GROUP_OFFSETS,
         (ApiKey::ListConfigResources, 1) => LIST_CONFIG_RESOURCES,
         (ApiKey::DescribeAcls, 2) => DESCRIBE_ACLS,
         (ApiKey::Fetch, 13) => FETCH,
-        (ApiKey::ListOffsets, 5) => LIST_OFFSETS,
+        (ApiKey::ListOffsets, 4 | 5) => LIST_OFFSETS,
         (ApiKey::OffsetForLeaderEpoch, 3) => OFFSET_FOR_LEADER_EPOCH,
         (ApiKey::DescribeProducers, 0) => DESCRIBE_PRODUCERS,
         (ApiKey::ListTransactions, 0) => LIST_TRANSACTIONS,
@@ -150,10 +153,12 @@ mod tests {
         compare::<FindCoordinatorRequest>(2);
         compare::<FindCoordinatorRequest>(4);
         compare::<OffsetFetchRequest>(7);
+        compare::<OffsetFetchRequest>(8);
         compare::<DescribeShareGroupOffsetsRequest>(0);
         compare::<ListConfigResourcesRequest>(1);
         compare::<DescribeAclsRequest>(2);
         compare::<FetchRequest>(13);
+        compare::<ListOffsetsRequest>(4);
         compare::<ListOffsetsRequest>(5);
         compare::<OffsetForLeaderEpochRequest>(3);
         compare::<DescribeProducersRequest>(0);

@@ -1,26 +1,33 @@
 //! One connection to a broker of the source, with one request at a time.
 
 use std::io;
+use std::time::Duration;
 
 use auth::scram::{ScramClient, ScramMechanism};
 use base::limits::LARGE_BATCH_BYTES_MAX;
 use bytes::{BufMut, Bytes, BytesMut};
+use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, RequestHeader, ResponseHeader, SaslAuthenticateRequest, SaslHandshakeRequest,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tls::outgoing::{Cause, Encryption, Socket, Unreachable};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::timeout;
 
 use super::records::FETCH_VERSION;
 
 const RESPONSE_BYTES_MAX: usize = 4 * LARGE_BATCH_BYTES_MAX;
 
+const CONNECT_WITHIN: Duration = Duration::from_secs(5);
+/// Brokers delay their refusals by `connection.failed.authentication.delay.ms`.
+const LOG_IN_WITHIN: Duration = Duration::from_secs(20);
+const MECHANISMS: [&str; 3] = ["plain", "scram-sha-256", "scram-sha-512"];
+
 /// These are read for each connection, so that a changed secret takes effect.
 #[derive(Default)]
 pub struct Credentials {
-    pub trust: Option<tls::Trust>,
-    pub identity: Option<tls::Identity>,
+    pub encryption: Option<Encryption>,
     pub login: Option<Login>,
 }
 
@@ -33,18 +40,26 @@ pub struct Login {
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ConnectionError {
-    #[error("cannot be reached: {0}")]
-    Unreachable(io::Error),
+    #[error("{}", explain(.0))]
+    Unreachable(Unreachable),
+    #[error("does not answer")]
+    Silent,
+    #[error("does not answer the login")]
+    SilentLogin,
     #[error("closed the connection; check whether it needs `--tls`, `--user` or a certificate")]
     Closed(#[from] io::Error),
-    #[error("fails the TLS handshake: {0}")]
-    Tls(#[from] tls::ConnectError),
     #[error("does not speak Kafka's protocol, or needs `--tls`")]
     Malformed,
     #[error("sends an answer of more than {RESPONSE_BYTES_MAX} bytes")]
     TooLarge,
     #[error("is older than Apache Kafka 3.1, or is only a controller")]
     TooOld,
+    #[error("does not offer version {1} of the request {0:?}, which links need")]
+    NotOffered(ApiKey, i16),
+    #[error(
+        "offers only logins that links do not support ({0}); give it a listener with SCRAM, PLAIN or client certificates"
+    )]
+    NoMechanism(String),
     #[error("does not offer that login; `--mechanism` can be: {0}")]
     Mechanism(String),
     #[error("refuses the login: {0}")]
@@ -53,43 +68,59 @@ pub(super) enum ConnectionError {
 
 type Result<T> = std::result::Result<T, ConnectionError>;
 
-trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
+fn explain(failure: &Unreachable) -> String {
+    let through = failure.proxy.as_ref().map(|proxy| format!(" through the proxy {proxy}")).unwrap_or_default();
+    let remedy = match failure.cause {
+        Cause::ClassicCertificate => Some(
+            "add the brokers' own certificates to `--ca-secret`, or accept all such ones of its authority with `--classic-certificates`",
+        ),
+        Cause::UnknownAuthority { .. } => Some("put it, or its authority, into the secret of `--ca-secret`"),
+        Cause::NoTls => Some("check `--tls` and the port"),
+        ref other => other.remedy(),
+    };
+    format!(
+        "cannot be reached{through}: {}{}",
+        failure.cause,
+        remedy.map(|text| format!("; {text}")).unwrap_or_default()
+    )
+}
 
 pub(super) struct Connection {
     socket: Box<dyn Socket>,
     correlation_id: i32,
+    offered: Vec<ApiVersion>,
 }
 
 impl Connection {
     pub async fn open(address: &str, credentials: Credentials) -> Result<Connection> {
-        let tcp = TcpStream::connect(address).await.map_err(ConnectionError::Unreachable)?;
-        tcp.set_nodelay(true)?;
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host.trim_matches(['[', ']']));
-        let socket: Box<dyn Socket> = match &credentials.trust {
-            Some(trust) => Box::new(trust.connect_as(credentials.identity.as_ref(), host, tcp).await?),
-            None => Box::new(tcp),
-        };
-        let mut connection = Connection { socket, correlation_id: 0 };
-        let offered = connection.ask(&ApiVersionsRequest::default(), 0).await?.api_keys;
-        let offers =
-            |api: ApiKey, version| offered.iter().any(|it| it.api_key == api as i16 && it.max_version >= version);
-        if !offers(ApiKey::Fetch, FETCH_VERSION) || !offers(ApiKey::ListGroups, 0) {
+        let socket = tls::outgoing::connect(address, credentials.encryption.as_ref(), CONNECT_WITHIN).await;
+        let socket = socket.map_err(ConnectionError::Unreachable)?;
+        let mut connection = Connection { socket, correlation_id: 0, offered: Vec::new() };
+        let versions = timeout(CONNECT_WITHIN, connection.ask(&ApiVersionsRequest::default(), 0)).await;
+        connection.offered = versions.map_err(|_| ConnectionError::Silent)??.api_keys;
+        if !connection.offers(ApiKey::Fetch, FETCH_VERSION) || !connection.offers(ApiKey::ListGroups, 0) {
             return Err(ConnectionError::TooOld);
         }
         if let Some(login) = &credentials.login {
-            connection.log_in(login).await?;
+            timeout(LOG_IN_WITHIN, connection.log_in(login)).await.map_err(|_| ConnectionError::SilentLogin)??;
         }
         Ok(connection)
+    }
+
+    pub fn offers(&self, api: ApiKey, version: i16) -> bool {
+        self.offered.iter().any(|known| known.api_key == api as i16 && known.max_version >= version)
     }
 
     async fn log_in(&mut self, Login { user, password, scram }: &Login) -> Result<()> {
         let mechanism = scram.map_or("PLAIN", ScramMechanism::name);
         let handshake = self.ask(&SaslHandshakeRequest::default().with_mechanism(mechanism.into()), 1).await?;
         if handshake.error_code != 0 {
-            return Err(match handshake.mechanisms.as_slice() {
-                [] => ConnectionError::Login("this port takes none, so leave `--user` out".into()),
-                offered => ConnectionError::Mechanism(itertools::join(offered, ", ").to_lowercase()),
+            let offered = Vec::from_iter(handshake.mechanisms.iter().map(|name| name.to_lowercase()));
+            let usable = Vec::from_iter(MECHANISMS.into_iter().filter(|ours| offered.iter().any(|name| name == ours)));
+            return Err(match (&offered[..], &usable[..]) {
+                ([], _) => ConnectionError::Login("this port takes none, so leave `--user` out".into()),
+                (_, []) => ConnectionError::NoMechanism(offered.join(", ")),
+                _ => ConnectionError::Mechanism(usable.join(", ")),
             });
         }
         let Some(mechanism) = *scram else { return self.authenticate(format!("\0{user}\0{password}")).await.map(drop) };
@@ -125,7 +156,13 @@ impl Connection {
         let malformed = |_| ConnectionError::Malformed;
         header.encode(&mut frame, R::header_version(version)).map_err(malformed)?;
         request.encode(&mut frame, version).map_err(malformed)?;
-        let mut answer = self.exchange(frame).await?;
+        // A broker hangs up on a request that it does not know.
+        let mut answer = self.exchange(frame).await.map_err(|error| match ApiKey::try_from(R::KEY) {
+            Ok(api) if !self.offered.is_empty() && !self.offers(api, version) => {
+                ConnectionError::NotOffered(api, version)
+            }
+            _ => error,
+        })?;
         if ResponseHeader::decode(&mut answer, R::Response::header_version(version)).map_err(malformed)?.correlation_id
             != self.correlation_id
             || !crate::shape::responses::is_sound(R::KEY, version, &answer)

@@ -3,9 +3,12 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
+use itertools::Itertools;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, DescribeConfigsRequest, DescribeShareGroupOffsetsRequest, FindCoordinatorRequest,
     GroupId, ListConfigResourcesRequest, ListGroupsRequest, OffsetFetchRequest,
@@ -18,10 +21,29 @@ const GROUP_RESOURCE: i8 = 32;
 const SET_FOR_GROUP: i8 = 8;
 /// Kafka has 50 coordinators by default, and muster 16.
 const PROBES: usize = 200;
+const GROUPS_PER_REQUEST: usize = 1_000;
 
 /// These names have consecutive hashes, so each has another coordinator until all are reached.
 fn probes() -> impl Iterator<Item = String> {
     ('\u{100}'..).take(PROBES).map(|last| format!("muster-link-{last}"))
+}
+
+fn sound_positions(group: OffsetFetchResponseGroup) -> Option<(String, Vec<Position>)> {
+    check(group.error_code).ok()?;
+    let mut positions = Vec::new();
+    for topic in group.topics {
+        for partition in topic.partitions {
+            check(partition.error_code).ok()?;
+            positions.push(Position {
+                topic: topic.name.to_string(),
+                partition: partition.partition_index,
+                offset: partition.committed_offset,
+                metadata: partition.metadata.unwrap_or_default().to_string(),
+            });
+        }
+    }
+    positions.retain(|position| position.offset >= 0);
+    Some((group.group_id.to_string(), positions))
 }
 
 impl Client {
@@ -77,6 +99,39 @@ impl Client {
         };
         positions.retain(|position| position.offset >= 0);
         Ok(positions)
+    }
+
+    /// The positions of many consumer groups, with few requests. A group is left out if its broker cannot tell them in this way,
+    /// or reports an error for it.
+    pub async fn positions_in_bulk(&self, groups: &[&SourceGroup], stable: bool) -> BTreeMap<String, Vec<Position>> {
+        let consumers = groups.iter().filter(|group| !group.is_share_group);
+        let by_broker = consumers.filter_map(|group| Some((group.coordinator?, &group.name))).into_group_map();
+        let read = |(broker, names): (i32, Vec<&String>)| {
+            let groups = names.into_iter().map(|name| {
+                OffsetFetchRequestGroup::default().with_group_id(GroupId(name.clone().into())).with_topics(None)
+            });
+            self.read_in_bulk(broker, groups.collect(), stable)
+        };
+        let reads = Vec::from_iter(by_broker.into_iter().map(read));
+        join_all(reads).await.into_iter().flatten().collect()
+    }
+
+    async fn read_in_bulk(
+        &self,
+        broker: i32,
+        groups: Vec<OffsetFetchRequestGroup>,
+        stable: bool,
+    ) -> Vec<(String, Vec<Position>)> {
+        let mut found = Vec::new();
+        if self.offers(broker, ApiKey::OffsetFetch, 8).await != Ok(true) {
+            return found;
+        }
+        for some in groups.chunks(GROUPS_PER_REQUEST) {
+            let request = OffsetFetchRequest::default().with_groups(some.to_vec()).with_require_stable(stable);
+            let Ok(response) = self.ask(broker, &request, 8).await else { break };
+            found.extend(response.groups.into_iter().filter_map(sound_positions));
+        }
+        found
     }
 
     async fn committed_offsets(&self, coordinator: i32, id: GroupId, stable: bool) -> SourceResult<Vec<Position>> {

@@ -1,7 +1,7 @@
 //! The client with which a link reads another cluster. It only reads, and leaves all decisions to the link's workers.
 //!
-//! Each request has one version, which Apache Kafka serves from 3.1 on. No client library is used, because those decode
-//! batches into records and hide leader epochs.
+//! Its requests have versions that Apache Kafka serves from 3.1 on, and Redpanda too.
+//! No client library is used, because those decode batches into records and hide leader epochs.
 
 mod catalog;
 mod connection;
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::TopicName;
+use kafka_protocol::messages::{ApiKey, TopicName};
 use kafka_protocol::protocol::Request;
 use parking_lot::Mutex;
 use stream::mirror::source::{SourceError, SourceResult};
@@ -22,7 +22,6 @@ use tokio::time::timeout;
 use self::connection::Connection;
 pub use self::connection::{Credentials, Login};
 
-const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 
 type ReadCredentials = Box<dyn Fn() -> BoxFuture<'static, SourceResult<Credentials>> + Send + Sync>;
@@ -62,6 +61,8 @@ impl Client {
                     *self.favourite.lock() = Some(address);
                     return Ok(response);
                 }
+                // The other brokers would refuse it too, and each may take its time for that.
+                Err(error) if error.0.contains(" refuses the login: ") => return Err(error),
                 Err(error) => _ = first_error.get_or_insert(error),
             }
         }
@@ -114,9 +115,19 @@ impl Client {
         }
     }
 
+    async fn offers(&self, broker: i32, api: ApiKey, version: i16) -> SourceResult<bool> {
+        let address = self.address(broker)?;
+        if let Some(connection) = self.idle.lock().get(&address).and_then(|idle| idle.last()) {
+            return Ok(connection.offers(api, version));
+        }
+        let connection = Box::pin(self.connect(&address)).await?;
+        let offers = connection.offers(api, version);
+        self.idle.lock().entry(address).or_default().push(connection);
+        Ok(offers)
+    }
+
     async fn connect(&self, address: &str) -> SourceResult<Connection> {
-        let opened = timeout(CONNECT_WITHIN, Connection::open(address, (self.credentials)().await?)).await;
-        opened.map_err(|_| failure(address, "does not answer"))?.map_err(|error| failure(address, error))
+        Connection::open(address, (self.credentials)().await?).await.map_err(|error| failure(address, error))
     }
 }
 

@@ -9,7 +9,7 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_protocol::messages::{
-    BrokerId, DescribeProducersRequest, FetchRequest, ListOffsetsRequest, ListTransactionsRequest,
+    ApiKey, BrokerId, DescribeProducersRequest, FetchRequest, ListOffsetsRequest, ListTransactionsRequest,
     OffsetForLeaderEpochRequest,
 };
 use stream::mirror::source::{EpochEnd, Fetched, SourceError, SourcePartition, SourceResult};
@@ -126,7 +126,9 @@ impl Client {
             ListOffsetsTopic::default().with_name(topic_name(&run[0].topic)).with_partitions(partitions.collect())
         });
         let request = ListOffsetsRequest::default().with_replica_id(CONSUMER).with_topics(topics.collect());
-        let response = self.ask(first.leader, &request, 5).await?;
+        // Version 5 only adds an error for a new leader whose high watermark is not current yet.
+        let version = if self.offers(first.leader, ApiKey::ListOffsets, 5).await? { 5 } else { 4 };
+        let response = self.ask(first.leader, &request, version).await?;
         let mut found = BTreeMap::new();
         for topic in &response.topics {
             found.extend(

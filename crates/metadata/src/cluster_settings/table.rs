@@ -124,6 +124,8 @@ const NAME_BYTES_MAX: usize = 63;
 pub const SINCE_VERSION_5: [&str; 7] =
     [VOLUME_REPLICAS.key, BALANCE_ENABLE, BALANCE_RATE.key, MOVE_RATE.key, RELAY_GRACE.key, DRAIN_LIVE, CPU_MODEL];
 pub const AUTO_CREATE_TOPICS: &str = "auto.create.topics.enable";
+/// Since cluster version 6.
+pub const BACKUP_LOCAL_ALERT: &str = "backup.local.alert";
 pub const LOG_LEVEL: &str = "log.level";
 
 const NUMBERS: [&NumberSetting; 14] = [
@@ -230,7 +232,14 @@ pub fn all() -> impl Iterator<Item = ClusterSetting> {
         says: "The processor model of guests that start under KVM, from `qemu-system-x86_64 -cpu help`.",
         accepts: Accepts::Name,
     };
-    of_topics.chain([auto_create]).chain(numbers).chain([drain_live, cpu_model, balance, log_level])
+    let local_backups = ClusterSetting {
+        key: BACKUP_LOCAL_ALERT,
+        value_type: ValueType::Boolean,
+        default: "true".to_owned(),
+        says: "Whether scheduled backups on a node's own disk raise an alert.",
+        accepts: Accepts::Choice(&["true", "false"]),
+    };
+    of_topics.chain([auto_create]).chain(numbers).chain([drain_live, cpu_model, balance, local_backups, log_level])
 }
 
 impl ClusterSetting {

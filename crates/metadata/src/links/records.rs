@@ -34,6 +34,9 @@ pub struct LinkSpec {
     pub registry: Option<String>,
     #[n(9)]
     pub registry_secret: Option<String>,
+    /// It is `Some(true)` if certificates may name their host only in the common name. Since cluster version 6.
+    #[n(10)]
+    pub classic_certificates: Option<bool>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]

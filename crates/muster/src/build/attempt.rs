@@ -10,6 +10,7 @@ use rpc::{OpError, human};
 use serde_json::json;
 
 use super::cache::{self, Cache};
+use super::network::Network;
 use super::options::Options;
 use super::transcript::Transcript;
 use super::{Job, as_op_error};
@@ -45,14 +46,15 @@ impl Attempt {
                 "a build needs --build-memory-mib on the node of its cache; `muster volume delete {cache}` unties it"
             ))
         })?;
-        self.send_input()?;
+        let network = Network::of_node(&self.api)?;
+        self.send_input(&network)?;
         let Job { name, source, input, .. } = &self.job;
         image::import_written(
             &self.api.client,
             &ImageImport { name, path: source, fingerprint: &input.fingerprint },
             self.format,
             |archive| {
-                self.run_buildkit(archive).map_err(as_op_error)?;
+                self.run_buildkit(&network, archive).map_err(as_op_error)?;
                 // The VM shuts down during the import.
                 self.api.retrying(&LeaseRevoke { lease: self.lease }).map(drop)
             },
@@ -116,12 +118,13 @@ impl Attempt {
         Ok(process)
     }
 
-    fn send_input(&self) -> anyhow::Result<()> {
+    fn send_input(&self, network: &Network) -> anyhow::Result<()> {
         let tar = self.start(&["/.muster/bin/tar", "-x", "-C", "/"])?;
         let (reader, writer) = io::pipe()?;
         let packed = std::thread::scope(|scope| {
-            let packing = scope
-                .spawn(|| self.job.input.pack(&self.options.config, BufWriter::with_capacity(CHUNK_BYTES_MAX, writer)));
+            let packing = scope.spawn(|| {
+                self.job.input.pack(&self.options.config, network, BufWriter::with_capacity(CHUNK_BYTES_MAX, writer))
+            });
             tar.feed(reader).map(|()| packing.join().expect("packing does not panic"))
         })?;
         let mut complaints = Collected::default();
@@ -135,13 +138,15 @@ impl Attempt {
         }
     }
 
-    fn run_buildkit(&self, archive: &mut dyn Write) -> anyhow::Result<()> {
+    fn run_buildkit(&self, network: &Network, archive: &mut dyn Write) -> anyhow::Result<()> {
         let arguments = self.job.input.arguments();
         let command: Vec<_> = ["/.muster/bin/sh", "-c", SCRIPT, "build"]
             .into_iter()
             .chain(arguments.iter().map(String::as_str))
             .collect();
-        let mut transcript = Transcript::new(Escaping::new(io::stderr()), self.job.input.secrets.values());
+        let logins = network.logins();
+        let mut transcript =
+            Transcript::new(Escaping::new(io::stderr()), self.job.input.secrets.values().chain(&logins));
         let code = self.start(&command)?.drain(archive, &mut transcript)?;
         let reason = transcript.error.unwrap_or(format!("BuildKit ended with code {code}"));
         let error = OpError::failed_precondition(human::shorten(&reason, 1_000));

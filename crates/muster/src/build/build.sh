@@ -5,6 +5,13 @@
 cache=/var/lib/containerd
 private=/dev/shm/build
 export DOCKER_CONFIG=$private
+export SSL_CERT_DIR=$private/authorities:/etc/ssl/certs
+
+# BuildKit uses the node's proxy, and passes it to the steps without storing it. The build's own arguments come later, and win.
+while IFS= read -r variable; do
+    export "${variable?}"
+    set -- "--opt=build-arg:$variable" "$@"
+done <$private/proxy
 
 used_percent() { df -P $cache | awk 'END { print $5 + 0 }'; }
 start_afresh() { rm -rf $cache/buildkit; }

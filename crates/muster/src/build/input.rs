@@ -74,7 +74,12 @@ impl Input {
     }
 
     /// Writes a tar archive for the root of the guest.
-    pub(super) fn pack(&self, builder_config: &str, mut out: impl Write) -> io::Result<()> {
+    pub(super) fn pack(
+        &self,
+        builder_config: &str,
+        network: &super::network::Network,
+        mut out: impl Write,
+    ) -> io::Result<()> {
         // BuildKit takes a file with the same size and time as in the last build for unchanged.
         let time = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
         let mentions = self.build.arguments.values().map(String::as_str).chain([&self.dockerfile, builder_config]);
@@ -87,8 +92,12 @@ impl Input {
             ("config.json", &logins),
         ];
         let secrets = self.secrets.iter().map(|(id, value)| (format!("secret-{id}"), value.as_slice()));
+        let network = network.files();
+        let network = network.iter().map(|(name, text)| ((*name).to_owned(), text.as_bytes()));
         let mut private = tar::Builder::new(Vec::new());
-        for (name, content) in own.map(|(name, text)| (name.to_owned(), text.as_bytes())).into_iter().chain(secrets) {
+        for (name, content) in
+            own.map(|(name, text)| (name.to_owned(), text.as_bytes())).into_iter().chain(network).chain(secrets)
+        {
             let mut header = tar::Header::new_gnu();
             header.set_mode(0o600);
             header.set_mtime(time);

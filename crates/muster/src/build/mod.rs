@@ -4,6 +4,7 @@
 mod attempt;
 mod cache;
 mod input;
+mod network;
 mod options;
 mod transcript;
 

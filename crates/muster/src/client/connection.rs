@@ -107,7 +107,7 @@ impl Target {
             .method(method)
             .uri(self.0.path_and_query().map_or("/", |path| path.as_str()))
             .header(HOST, host)
-            .header(USER_AGENT, tls::http::USER_AGENT)
+            .header(USER_AGENT, tls::outgoing::USER_AGENT)
             .header(ACCEPT, "*/*")
     }
 

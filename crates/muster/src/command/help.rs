@@ -9,7 +9,7 @@ const WIDTH: usize = 100;
 
 /// The commands of `muster --help`, by what somebody wants to do. What is missing here comes last.
 const SECTIONS: &[(&str, &[&str])] = &[
-    ("Start nodes", &["up", "join", "service", "dev", "demo"]),
+    ("Start nodes", &["up", "init", "join", "service", "dev", "demo"]),
     (
         "Use the cluster",
         &[

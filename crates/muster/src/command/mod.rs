@@ -126,7 +126,8 @@ fn asks_nobody(matches: &ArgMatches) -> Option<&str> {
         ("node", args) if args.subcommand().is_none() => Some("node --config"),
         ("image", args) if args.subcommand_name() == Some("fetch-kernel") => Some("image fetch-kernel"),
         (
-            verb @ ("up" | "join" | "dev" | "demo" | "recover" | "log" | "version" | "service" | "completion" | "man"),
+            verb @ ("up" | "init" | "join" | "dev" | "demo" | "recover" | "log" | "version" | "service" | "completion"
+            | "man"),
             _,
         ) => Some(verb),
         _ => None,

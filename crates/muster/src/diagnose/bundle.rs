@@ -54,6 +54,7 @@ pub(super) fn run(args: &ArgMatches) -> anyhow::Result<()> {
     let logs = logs.collect::<anyhow::Result<Vec<_>>>()?;
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
     let file = file.with_context(|| format!("cannot create {}", path.display()))?;
+    crate::sudo::hand_to_caller(&file);
     let archive = tar::Builder::new(GzEncoder::new(file, Compression::default()));
     let bundle = Bundle { archive, now_s, files: 0, missing: Vec::new() };
     let (files, missing) = bundle.fill(args, &logs).map_err(|error| {

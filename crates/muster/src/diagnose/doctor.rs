@@ -50,9 +50,15 @@ fn without_node(args: &ArgMatches, error: &OpError) -> anyhow::Result<Diagnosis>
     }
     let config = host_config(args, None)?;
     let mut findings = examine(&config)?;
-    if Config::is_member(&config.data_dir) {
+    let is_explained = findings.iter().any(|finding| ["host", "address"].contains(&finding.check.as_str()));
+    if Config::is_member(&config.data_dir) && !is_explained {
         let message = format!("{} holds a node that does not answer ({})", config.data_dir.display(), error.message);
-        let remedy = "start it; if it does not stay up, its log says why (`journalctl -u muster`)";
+        let remedy = match config.state_dir {
+            Some(_) => {
+                "run `sudo systemctl start muster`; if it does not stay up, `journalctl -u muster -p warning` says why"
+            }
+            None => "start it; if it does not stay up, its log says why",
+        };
         findings.push(Finding::error("node", message, remedy));
     }
     Ok(Diagnosis::new(findings))

@@ -1,36 +1,21 @@
-//! `muster join` on a host with the service. The running node is not touched until the cluster has admitted its
-//! successor, and its data is never deleted.
+//! `muster join` on a host with the service. The running node is not touched until the cluster has admitted its successor.
 
-use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::net::SocketAddr;
 
 use anyhow::{Context, bail, ensure};
 use clap::ArgMatches;
-use node::Config;
+use node::{Config, OwnAddress, Standing};
 use operations::is_loopback;
 use operations::outputs::ClusterStatus;
 use rpc::human;
 use serde_json::json;
+use wire::JoinToken;
 
+use super::occupant::{self, Occupant, SET_ASIDE};
 use super::settings::{FILE, Settings};
-use super::{Service, data, restart, unit};
-use crate::requests::{GetClusterStatus, spec};
+use super::{Service, addresses, data, restart, unit};
+use crate::requests::AccessStatus;
 use crate::terminal;
-
-/// What shows that somebody has used a cluster: a list, and what it lists.
-const CONTENTS: [(&str, &str); 11] = [
-    ("topic.list", "topics"),
-    ("vm.list", "VMs"),
-    ("volume.list", "volumes"),
-    ("image.list", "images"),
-    ("kv.list", "keys"),
-    ("secret.list", "secrets"),
-    ("schema.list", "schemas"),
-    ("user.list", "users"),
-    ("acl.list", "ACLs"),
-    ("webhook.list", "webhooks"),
-    ("beam.list", "Erlang clusters"),
-];
-const SET_ASIDE: &str = "--set-aside joins anyway, and keeps the old data on disk";
 
 /// Whether `muster join` is meant for the service, and not for a node in this process.
 pub(crate) fn takes_join(args: &ArgMatches) -> bool {
@@ -38,100 +23,104 @@ pub(crate) fn takes_join(args: &ArgMatches) -> bool {
 }
 
 pub(crate) fn join(args: &ArgMatches) -> anyhow::Result<()> {
-    let token = crate::start::join_token(args)?.parse().map_err(terminal::misuse)?;
+    let token: JoinToken = crate::start::join_token(args)?.parse().map_err(terminal::misuse)?;
     ensure!(
         rustix::process::geteuid().is_root(),
         "only root can make this host's service join: run this with sudo, or add --data-dir DIR for a node in the foreground"
     );
     let (service, _lock, old) = (Service::new(args), Settings::lock()?, Settings::read()?);
     let before = old.config()?;
-    let mut settings = old.with_flags(args)?;
-    let mut config = settings.config()?;
-    let token = config.join.insert(token).clone();
-    if is_member(&service, &config, token.cluster, args.get_flag("set-aside"))? {
+    let occupant = Occupant::find(&service, &before)?;
+    if is_member(&service, &occupant, &token, args.get_flag("set-aside"))? {
         return service
             .tell("unchanged", "this node is already a member; `muster service configure` changes its settings");
     }
+    let may_have_had_logins = match occupant {
+        Occupant::Nobody => false,
+        Occupant::Running(_) => service.call(&AccessStatus {})?.mode != auth::AccessMode::Off,
+        Occupant::Former(_) | Occupant::Stopped(_) => true,
+    };
     ensure!(before.join.is_none(), "{FILE} has a token of its own: remove its line `join`, and run this again");
 
-    let seeds: Vec<String> = token.seeds.iter().flat_map(|seed| seed.direct.clone()).collect();
-    if config.peer_listen.ip().is_loopback() && !args.contains_id("peer-listen") {
-        config.peer_listen.set_ip(address_towards(&seeds)?);
-        settings.set("peer_listen", &[config.peer_listen.to_string()])?;
+    let mut settings = addresses::with_own_address(&old, args, || address_towards(&token))?;
+    if node::standing(&before).is_ok_and(|standing| standing.is_clone()) {
+        addresses::without_identity(&mut settings, args)?;
     }
-    // With these, a node that has lost its data refuses to start instead of forming a cluster of its own.
+    addresses::check(&settings)?;
+    let config = Config { join: Some(token.clone()), ..node::follow_interface(settings.config()?) };
+    // The node looks for members there if they are not where it last knew them.
     if !args.contains_id("peer") {
-        settings.set("peers", &seeds)?;
+        settings.set("peers", &seeds(&token))?;
     }
-    check_listeners(&config)?;
     service.tell("joining", &format!("joining as {} from {}", config.name, config.peer_listen))?;
-    let (dir, staging) = (&config.data_dir, data::staging(&config.data_dir, token.cluster));
+    let (dir, staging) = (&config.data_dir, node::staging_dir(&config.data_dir, token.cluster));
     let mut applicant = Config { data_dir: staging.clone(), ..config.clone() };
-    if config.peer_listen == before.peer_listen {
+    if std::net::UdpSocket::bind(config.peer_listen).is_err() {
         // The running node has the port.
         applicant.peer_listen.set_port(0);
     }
     let members = data::as_owner(dir, || Ok(node::enroll(&applicant)?))?;
 
-    // Kafka clients must reach every node, but a cluster that keeps the port closed must not have it opened.
-    let is_default = config.kafka_listen.ip().is_loopback() && !args.contains_id("kafka-listen");
-    if is_default && members.iter().any(|member| !is_loopback(&member.kafka)) {
-        let kafka = SocketAddr::new(config.peer_listen.ip(), config.kafka_listen.port());
-        settings.set("kafka_listen", &[kafka.to_string()])?;
+    // Clients must reach every node, but a cluster that keeps a port closed must not have it opened.
+    if members.iter().any(|member| !is_loopback(&member.kafka)) {
+        addresses::open_kafka(&mut settings, args)?;
+    } else if may_have_had_logins {
+        addresses::close_anonymous_ports(&mut settings, args)?;
     }
-    unit::stop_with_vms()?;
-    data::end_vms(dir)?;
-    settings.write()?;
-    if let Some(former) = data::as_owner(dir, || data::swap(&config, &staging))? {
-        let former = former.display();
-        service
-            .tell("set_aside", &format!("the previous node's data is in {former}; delete it if you do not need it"))?;
+    if members.iter().any(|member| !is_loopback(&member.api)) {
+        addresses::open_api(&mut settings, args)?;
     }
-    unit::systemctl("enable")?;
-    restart::start(&service).context("the cluster has admitted this host")?;
-    announce(&service, &restart::while_running(&service, || service.ready())?, &settings.config()?)
+    occupant::replace(&service, &settings, Some(&staging)).context("the cluster has admitted this host")?;
+    let status = restart::while_running(&service, || service.ready())?;
+    announce(&service, &status, &node::follow_interface(settings.config()?))?;
+    match occupant {
+        Occupant::Former(Standing::Lost(former))
+            if former.cluster == status.cluster
+                && status.nodes.iter().any(|node| node.id == former.node && !node.is_ready()) =>
+        {
+            let (former, name) = (human::one_line(&former.name), human::one_line(&status.answered_by));
+            let remedy = format!("sudo muster node replace {former} --with {name}");
+            service.tell(
+                "former_node",
+                &format!("\nThe cluster still lists {former}, whose data this host has lost: run `{remedy}`."),
+            )
+        }
+        _ => Ok(()),
+    }
+}
+
+fn seeds(token: &JoinToken) -> Vec<String> {
+    token.seeds.iter().flat_map(|seed| seed.direct.clone()).collect()
 }
 
 /// The configuration with the address for peers that [`join`] would choose for its token.
 pub(crate) fn as_if_joining(mut config: Config, args: &ArgMatches) -> Config {
-    let seeds: Vec<String> =
-        config.join.iter().flat_map(|token| &token.seeds).flat_map(|seed| seed.direct.clone()).collect();
     if config.peer_listen.ip().is_loopback()
         && !args.contains_id("peer-listen")
-        && let Ok(address) = address_towards(&seeds)
+        && let Some(Ok(own)) = config.join.as_ref().map(address_towards)
     {
-        config.peer_listen.set_ip(address);
+        config.peer_listen.set_ip(own.ip);
     }
     config
 }
 
-/// Whether the node belongs to `cluster` already. Fails if it does not, and somebody may still need it.
-fn is_member(service: &Service, config: &Config, cluster: base::ClusterId, set_aside: bool) -> anyhow::Result<bool> {
-    if unit::main_pid()?.is_none() {
-        ensure!(
-            set_aside || !Config::is_member(&config.data_dir),
-            "the service is not running, so it is unknown what {} holds: start it with `systemctl start muster`. {SET_ASIDE}",
-            config.data_dir.display()
-        );
-        return Ok(false);
-    }
-    let status = restart::while_running(service, || service.call(&GetClusterStatus {}))?;
-    if status.cluster == cluster.to_string() {
+/// Whether the host's node belongs to the token's cluster already. Fails if it does not, and somebody may still need it.
+fn is_member(service: &Service, occupant: &Occupant, token: &JoinToken, set_aside: bool) -> anyhow::Result<bool> {
+    let status = match occupant {
+        Occupant::Nobody | Occupant::Former(_) => return Ok(false),
+        Occupant::Stopped(_) if set_aside => return Ok(false),
+        Occupant::Stopped(what) => bail!("{what}. {SET_ASIDE}"),
+        Occupant::Running(status) => status,
+    };
+    if status.cluster == token.cluster.to_string() && !is_copy_of_lone_node(status, token) {
+        service.ready().context(
+            "this host has the data of a member, which is not ready; `muster doctor` says why. If the host is a clone, run \
+             `muster service stop`, and join with --set-aside",
+        )?;
         return Ok(true);
     }
-    if let nodes @ 2.. = status.nodes.len() {
-        bail!(
-            "this node is one of {nodes} in another cluster: run `muster node leave {}`, or `muster service stop` if that \
-             cluster is gone. Then join with --set-aside",
-            human::one_line(&status.answered_by)
-        );
-    }
-    let mut found = Vec::new();
-    for (operation, what) in CONTENTS.into_iter().filter(|_| !set_aside) {
-        let list = service.client()?.value(spec(operation), &json!({}))?;
-        let mut rows = list.as_object().into_iter().flatten().filter_map(|(_, rows)| rows.as_array()).flatten();
-        found.extend(rows.any(|row| !is_made_by_itself(row)).then_some(what));
-    }
+    occupant::ensure_alone(status)?;
+    let found = if set_aside { Vec::new() } else { occupant::contents(service)? };
     ensure!(
         found.is_empty(),
         "this node has {}, which would not move to the other cluster. {SET_ASIDE}",
@@ -140,66 +129,33 @@ fn is_member(service: &Service, config: &Config, cluster: base::ClusterId, set_a
     Ok(false)
 }
 
-/// Whether a row of a list is a topic that even an unused node has.
-fn is_made_by_itself(row: &serde_json::Value) -> bool {
-    row["name"] == metadata::EVENTS_TOPIC || row["name"] == metadata::HISTORY_TOPIC && row["system"] == true
+/// A clone that has gone unnoticed has the id of its original's cluster. That cluster is at addresses which are not this host's.
+fn is_copy_of_lone_node(status: &ClusterStatus, token: &JoinToken) -> bool {
+    let is_here = |seed: &String| {
+        status.nodes[0].peer.contains(seed)
+            || seed.parse::<SocketAddr>().is_ok_and(|seed| node::is_own_address(seed.ip()))
+    };
+    status.nodes.len() == 1 && !seeds(token).iter().any(is_here)
 }
 
-/// A mistyped address should fail before the token is spent.
-fn check_listeners(config: &Config) -> anyhow::Result<()> {
-    for address in [config.kafka_listen, config.api_listen]
-        .into_iter()
-        .chain(config.schema_registry_listen)
-        .chain(config.postgres_listen)
-    {
-        TcpListener::bind((address.ip(), 0))
-            .with_context(|| format!("{} is not an address of this host", address.ip()))?;
-    }
-    Ok(())
-}
-
-/// The address from which this host reaches the members.
-fn address_towards(seeds: &[String]) -> anyhow::Result<IpAddr> {
+fn address_towards(token: &JoinToken) -> anyhow::Result<OwnAddress> {
+    let seeds = seeds(token);
     ensure!(
         !seeds.iter().all(|seed| is_loopback(seed)),
-        "the token's cluster listens on loopback only: run `sudo muster service configure --peer-listen ADDRESS:7401` there, \
-         and create a new token"
+        "the token's cluster listens on loopback only: run `sudo muster init` there, which prints a new token"
     );
-    let source = |seed: &String| frontends::socket::source_towards(seed.parse().ok()?);
-    let found = seeds.iter().filter_map(source).find(|source| !source.is_loopback());
-    found.with_context(|| format!("there is no route to {}: check the network, or set --peer-listen", seeds.join(", ")))
+    node::address_towards(&Vec::from_iter(seeds.iter().filter_map(|seed| seed.parse().ok())))
+        .with_context(|| format!("there is no route to {}: check the network, or set --peer-listen", seeds.join(", ")))
 }
 
-fn announce(service: &Service, status: &ClusterStatus, config: &Config) -> anyhow::Result<()> {
+pub(super) fn announce(service: &Service, status: &ClusterStatus, config: &Config) -> anyhow::Result<()> {
     let name = human::one_line(&status.answered_by);
-    let kafka = config.kafka_listen;
-    let api = config.api_listen;
-    let peer = config.peer_listen;
+    let (kafka, api, peer) = (config.kafka_listen, config.api_listen, config.peer_listen);
     let fields = json!({ "name": name, "cluster": status.cluster, "kafka": kafka, "api": api, "peers": [peer] });
+    let (kafka, api) = (config.kafka_address(kafka), config.api_address(api));
+    let peer = config.peer_advertise.as_ref().map_or(peer.to_string(), |advertised| advertised.told.clone());
     let text = format!(
         "{name} is a member, and starts with this host\n  Kafka  {kafka}\n  API    {api}\n  Peers  {peer}\n\nIts settings are in {FILE}."
     );
     terminal::tell(service.format, "ready", fields, text)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{is_made_by_itself, json};
-
-    #[test]
-    fn the_history_does_not_keep_a_node_from_joining() {
-        let topic = |name, system| is_made_by_itself(&json!({ "name": name, "system": system }));
-        assert!(topic("muster.history", true) && !topic("muster.history", false) && !topic("vm.a.console", true));
-    }
-
-    #[test]
-    fn the_lists_need_no_input_and_return_rows() {
-        let registry = operations::registry().unwrap();
-        for (operation, _) in super::CONTENTS {
-            let spec = registry.get(operation).unwrap().spec();
-            assert!(!spec.fields().any(|(field, _)| spec.requires(field)), "{operation}");
-            let fields = spec.output()["properties"].as_object().unwrap();
-            assert!(fields.values().any(|field| field["type"] == "array"), "{operation} would always look empty");
-        }
-    }
 }

@@ -1,7 +1,10 @@
 //! The node that a package installed as `muster.service` (docs/contribute/design/encodings-and-versions.md).
 
+mod addresses;
 mod data;
+mod init;
 mod join;
+mod occupant;
 mod restart;
 mod settings;
 mod unit;
@@ -17,9 +20,10 @@ use operations::outputs::ClusterStatus;
 use rpc::human;
 use serde_json::json;
 
+pub(crate) use self::init::init;
 pub(crate) use self::join::{as_if_joining, join, takes_join};
 use self::settings::Settings;
-pub(crate) use self::unit::journal;
+pub(crate) use self::unit::{FINAL_EXIT_STATUS, is_installed, journal};
 use crate::client::Client;
 use crate::client::route::Route;
 use crate::requests::{GetClusterStatus, Request};
@@ -31,13 +35,11 @@ const CALL_DEADLINE: Millis = Millis(10_000);
 
 /// `muster service VERB`.
 pub(crate) fn run(args: &ArgMatches) -> anyhow::Result<()> {
-    ensure!(unit::is_installed(), "this muster has no service: install the .deb or the tarball on a host with systemd");
-    ensure!(rustix::process::geteuid().is_root(), "only root can manage the service: run this with sudo");
-    ensure!(!args.contains_id("api"), terminal::misuse("`muster service` acts on this host only: leave out --api"));
-    let service = Service::new(args);
+    let service = Service::managed(args)?;
     match args.subcommand() {
         Some(("configure", args)) => restart::configure(&service, args),
         Some(("restart", args)) => restart::restart(&service, args),
+        Some(("adopt", _)) => restart::adopt(&service),
         Some(("status", _)) => status(&service),
         _ => {
             unit::stop_with_vms()?;
@@ -54,7 +56,10 @@ pub(crate) fn config(args: &ArgMatches) -> anyhow::Result<node::Config> {
 }
 
 fn status(service: &Service) -> anyhow::Result<()> {
-    let pid = unit::main_pid()?.context("the node is not running: see `systemctl status muster`")?;
+    if let Some(obstacle) = node::obstacle(&Settings::read()?.config()?).filter(|_| service.client().is_err()) {
+        return Err(obstacle.into());
+    }
+    let pid = unit::main_pid()?.context("the node is not running: `sudo muster doctor` says why")?;
     let name = human::one_line(&service.ready()?.answered_by);
     let outdated = unit::is_outdated(pid);
     let release = if outdated {
@@ -75,6 +80,16 @@ struct Service {
 impl Service {
     fn new(args: &ArgMatches) -> Self {
         Service { format: remote::format(args), last_told: RefCell::default() }
+    }
+
+    fn managed(args: &ArgMatches) -> anyhow::Result<Self> {
+        ensure!(
+            unit::is_installed(),
+            "this muster has no service: install the .deb or the tarball on a host with systemd, or run `muster up`"
+        );
+        ensure!(rustix::process::geteuid().is_root(), "only root can manage the service: run this with sudo");
+        ensure!(!args.contains_id("api"), terminal::misuse("this acts on this host only: leave out --api"));
+        Ok(Service::new(args))
     }
 
     /// Reaches the service's own process over its Unix socket, where root needs no login. The configuration file, the

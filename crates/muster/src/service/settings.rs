@@ -2,7 +2,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -12,6 +12,7 @@ use node::{Config, SETTINGS};
 use crate::terminal::misuse;
 
 const DIRECTORY: &str = "/etc/muster";
+const STATE_DIR: &str = "/etc/muster/node.state";
 pub(super) const FILE: &str = "/etc/muster/node.toml";
 
 /// Its text.
@@ -40,16 +41,24 @@ impl Settings {
         Ok(())
     }
 
-    /// With the settings on a command line.
+    pub fn remove(&mut self, key: &str) -> anyhow::Result<()> {
+        if self.0.contains(key) {
+            self.0 = node::setting(key).expect("the key of a setting").remove(&self.0).map_err(misuse)?;
+        }
+        Ok(())
+    }
+
+    /// With the settings on a command line. An empty value removes its setting.
     pub fn with_flags(&self, args: &ArgMatches) -> anyhow::Result<Settings> {
         let mut changed = self.clone();
         for setting in SETTINGS {
             let Some(flag) = setting.flag.filter(|flag| args.ids().any(|id| id == flag)) else { continue };
             let values = match args.try_get_one::<PathBuf>(flag) {
+                Ok(Some(path)) if path.as_os_str().is_empty() => vec![String::new()],
                 Ok(Some(path)) => vec![std::path::absolute(path)?.display().to_string()],
                 _ => args.get_many::<String>(flag).into_iter().flatten().cloned().collect(),
             };
-            changed.set(setting.key, &values)?;
+            if values == [""] { changed.remove(setting.key) } else { changed.set(setting.key, &values) }?;
         }
         Ok(changed)
     }
@@ -68,6 +77,14 @@ impl Settings {
             std::fs::rename(&temporary, &path)?;
             File::open(path.parent().unwrap_or(&path))?.sync_all()
         };
-        replace().with_context(|| format!("cannot write {FILE}"))
+        replace().with_context(|| format!("cannot write {FILE}"))?;
+        make_state_dir(&self.config()?.data_dir).with_context(|| format!("cannot create {STATE_DIR}"))
     }
+}
+
+/// The package makes it too, but an operator's own unit and configuration may be older.
+fn make_state_dir(data_dir: &Path) -> std::io::Result<()> {
+    let Some(owner) = data_dir.metadata().ok().filter(|_| !Path::new(STATE_DIR).exists()) else { return Ok(()) };
+    std::fs::DirBuilder::new().mode(0o700).create(STATE_DIR)?;
+    std::os::unix::fs::chown(STATE_DIR, Some(owner.uid()), Some(owner.gid()))
 }

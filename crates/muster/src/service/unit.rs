@@ -8,11 +8,13 @@ use anyhow::{Context, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
 const UNIT: &str = "muster.service";
+/// As `RestartPreventExitStatus` in the unit.
+pub(crate) const FINAL_EXIT_STATUS: i32 = 78;
 /// As `TimeoutStopSec` in the unit.
 const STOP_TIMEOUT: Duration = Duration::from_secs(660);
 
 /// Whether systemd runs, and this very binary came with a unit. Other builds on the host leave the service alone.
-pub(super) fn is_installed() -> bool {
+pub(crate) fn is_installed() -> bool {
     let program = std::env::current_exe().unwrap_or_default();
     let packaged = ["/usr", "/usr/local"]
         .map(Path::new)

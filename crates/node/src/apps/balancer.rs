@@ -185,6 +185,7 @@ pub(super) struct AppPort {
 
 impl AppPort {
     pub async fn connect(&self, balancer: &Balancer, client: SocketAddr) -> io::Result<Upstream> {
+        let client = SocketAddr::new(client.ip().to_canonical(), client.port());
         let guest_port = |spec: &AppSpec| {
             let this = compute::PublishedPort { host: self.address, guest: 0, protocol: self.protocol };
             // While a roll-out moves the port to or from 0.0.0.0, the old socket serves both revisions.

@@ -18,7 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 use workers::Services;
 
 use super::balancer::{AppPort, Balancer};
-use crate::addresses::bind_tcp;
+use crate::addresses::{bind_tcp, bindable};
 use crate::tunnels::splice;
 
 /// Nodes on one machine compete for a port, and another one takes over within this time.
@@ -38,10 +38,12 @@ fn wanted(metadata: &Metadata) -> BTreeSet<AppPort> {
     ports
 }
 
+/// In a cluster whose nodes use IPv6, `0.0.0.0` stands for the addresses of both families: the host may have no other.
 pub(crate) async fn publish(
     balancer: Arc<Balancer>,
     mut http: super::http::HttpEntrance,
     services: Services,
+    uses_ipv6: bool,
 ) -> TaskResult {
     let (report, reported) = watch::channel(BTreeMap::new());
     services.answer(move |GetPortProblems(app)| ready(Ok(reported.borrow().get(&app).cloned().unwrap_or_default())));
@@ -58,7 +60,7 @@ pub(crate) async fn publish(
         }
         let mut problems = http.update(&seen);
         for port in missing {
-            match listen(balancer.clone(), port.clone()).await {
+            match listen(balancer.clone(), port.clone(), uses_ipv6).await {
                 Ok(task) => {
                     open.insert(port, task);
                 }
@@ -92,10 +94,14 @@ pub(crate) async fn publish(
     }
 }
 
-async fn listen(balancer: Arc<Balancer>, port: AppPort) -> io::Result<AbortOnDropHandle<()>> {
+async fn listen(balancer: Arc<Balancer>, port: AppPort, uses_ipv6: bool) -> io::Result<AbortOnDropHandle<()>> {
+    let mut address = port.address;
+    if uses_ipv6 && address.ip().is_unspecified() {
+        address.set_ip(std::net::Ipv6Addr::UNSPECIFIED.into());
+    }
     Ok(AbortOnDropHandle::new(match port.protocol {
-        Protocol::Tcp => tokio::spawn(accept(bind_tcp(port.address)?, port, balancer)),
-        Protocol::Udp => tokio::spawn(super::udp::serve(UdpSocket::bind(port.address).await?, port, balancer)),
+        Protocol::Tcp => tokio::spawn(accept(bind_tcp(address)?, port, balancer)),
+        Protocol::Udp => tokio::spawn(super::udp::serve(UdpSocket::bind(bindable(address)).await?, port, balancer)),
     }))
 }
 

@@ -15,9 +15,11 @@ use instant_acme::{
 };
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
+use tls::outgoing::Client;
 use workers::ports::{self, IssuedCertificate, OrderError};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+const PATIENCE: Duration = Duration::from_secs(1);
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 /// For an authority that limits requests without saying for how long.
 const LIMITED_FOR: Duration = Duration::from_secs(3_600);
@@ -38,17 +40,24 @@ struct Order {
     key: Option<String>,
 }
 
-struct Http(reqwest::Client);
+struct Http(Client);
 
 fn other(error: impl ToString) -> OrderError {
     OrderError::Other(error.to_string())
 }
 
+/// RFC 8555, section 7.3.6, wants the status 401 for a deactivated account, but Let's Encrypt and Pebble send 403. A failed
+/// challenge has that type and status too, and must not cost the account.
+fn is_about_dead_account(problem: &instant_acme::Problem) -> bool {
+    let is = |kind: &str| problem.r#type.as_ref().is_some_and(|known| known.ends_with(kind));
+    let detail = problem.detail.as_deref().unwrap_or_default().to_lowercase();
+    let says_so = detail.contains("account") && ["deactivated", "revoked"].iter().any(|word| detail.contains(word));
+    is(":accountDoesNotExist") || is(":unauthorized") && (problem.status == Some(401) || says_so)
+}
+
 fn failed(error: Error) -> OrderError {
     match error {
-        Error::Api(problem) if problem.r#type.as_ref().is_some_and(|it| it.ends_with(":accountDoesNotExist")) => {
-            OrderError::UnknownAccount
-        }
+        Error::Api(problem) if is_about_dead_account(&problem) => OrderError::UnknownAccount,
         Error::Api(problem) if problem.r#type.as_ref().is_some_and(|it| it.ends_with(":externalAccountRequired")) => {
             other(
                 "the authority requires external account binding: set `acme_eab_key_id` and `acme_eab_key_file` on all nodes",
@@ -63,12 +72,11 @@ fn failed(error: Error) -> OrderError {
 
 impl Directory {
     fn account(&self) -> Result<AccountBuilder, OrderError> {
-        let mut client = tls::http::client().timeout(ANSWER_WITHIN);
-        if let Some(path) = &self.authorities {
-            let pem = crate::read_pem(path).map_err(other)?;
-            client = client.tls_certs_only(reqwest::Certificate::from_pem_bundle(pem.as_bytes()).map_err(other)?);
-        }
-        Ok(Account::builder_with_http(Box::new(Http(client.build().map_err(other)?))))
+        let pem = self.authorities.as_deref().map(crate::read_pem).transpose().map_err(other)?;
+        let authorities =
+            tls::Authorities::only(pem.as_deref()).map_err(|error| other(format!("`acme_ca`: {error}")))?;
+        let client = Client::new(authorities, |builder| builder.timeout(ANSWER_WITHIN));
+        Ok(Account::builder_with_http(Box::new(Http(client))))
     }
 
     async fn log_in(&self, credentials: &[u8]) -> Result<Account, OrderError> {
@@ -221,12 +229,14 @@ impl HttpClient for Http {
     }
 }
 
-async fn exchange(client: reqwest::Client, request: Request<BodyWrapper<Bytes>>) -> Result<BytesResponse, OrderError> {
+async fn exchange(client: Client, request: Request<BodyWrapper<Bytes>>) -> Result<BytesResponse, OrderError> {
     let (head, body) = request.into_parts();
     let body = body.collect().await.map_err(other)?.to_bytes();
-    let sent = client.request(head.method, head.uri.to_string()).headers(head.headers).body(body).send().await;
-    let response =
-        sent.map_err(|error| other(format!("cannot reach {}: {}", head.uri, tls::http::root_cause(&error))))?;
+    // A signed request cannot be repeated, because its nonce works once. The whole order is repeated instead.
+    let patience = if head.method.is_safe() { PATIENCE } else { Duration::ZERO };
+    let request = client.request(head.method, head.uri.to_string()).headers(head.headers).body(body);
+    let sent = client.send_patiently(request, patience, drop).await;
+    let response = sent.map_err(|failure| other(format!("cannot reach {failure}")))?;
     let (parts, body) = Response::from(response).into_parts();
     let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await.map_err(other)?.to_bytes();
     let retry_after = parts.headers.get(header::RETRY_AFTER).and_then(|value| pause(value.to_str().ok()?));
@@ -246,4 +256,22 @@ fn pause(text: &str) -> Option<Duration> {
     let until =
         || jiff::fmt::rfc2822::parse(text).ok()?.timestamp().duration_since(jiff::Timestamp::now()).try_into().ok();
     text.parse().ok().map(Duration::from_secs).or_else(until)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_a_dead_account_is_replaced() {
+        for (kind, status, detail, expected) in [
+            ("accountDoesNotExist", 400, "", true),
+            ("unauthorized", 401, "", true),
+            ("unauthorized", 403, "Account is not valid, has status \"deactivated\"", true),
+            ("unauthorized", 403, "Invalid response from http://account.example.org/.well-known: 404", false),
+            ("malformed", 400, "the account is deactivated", false),
+        ] {
+            let kind = format!("urn:ietf:params:acme:error:{kind}");
+            let problem = serde_json::json!({ "type": kind, "status": status, "detail": detail });
+            assert_eq!(super::is_about_dead_account(&serde_json::from_value(problem).unwrap()), expected, "{detail}");
+        }
+    }
 }

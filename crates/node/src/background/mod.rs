@@ -62,7 +62,7 @@ pub(crate) fn start(host: &VmHost<'_>, vault: &Vault, registry: &runtime::Regist
             vault: vault.clone(),
             registry: Arc::new(schemas::Registry::new(host.handle.clone())),
         }),
-        stores: Arc::new(stores::Stores { data_dir }),
+        stores: Arc::new(stores::Stores { data_dir, is_service: config.state_dir.is_some() }),
         volumes: volumes::serve(host.vmm, host.services),
     };
     let alert_delay = ALERT_DELAY.min(config.node_lost_after.unwrap_or(NODE_LOST_AFTER));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use auth::acl::Acl;
@@ -10,9 +11,10 @@ use metadata::links::LinkSpec;
 use stream::mirror::source::{
     EpochEnd, Fetched, Position, SourceCluster, SourceError, SourceGroup, SourcePartition, SourceResult, SourceSetting,
 };
-use tls::{Identity, Trust};
+use tls::outgoing::Encryption;
+use tls::{Authorities, Identity};
 
-use super::source_registry::SourceRegistry;
+use super::source_registry::{Connection, RegistryCopy};
 use crate::vault::Vault;
 
 #[derive(Clone)]
@@ -26,7 +28,7 @@ impl workers::ports::Sources for Sources {
         let access = Arc::new(Access { node: self.clone(), spec: spec.clone() });
         let for_client = access.clone();
         let client = Client::new(spec.brokers.clone(), Box::new(move || Box::pin(for_client.clone().credentials())));
-        Arc::new(Source { client, access })
+        Arc::new(Source { client, access, schemas: Default::default() })
     }
 }
 
@@ -41,18 +43,24 @@ impl Access {
         self.node.vault.secret_text(name).await.map(Some).map_err(|failure| SourceError(failure.message))
     }
 
+    async fn authorities(&self) -> SourceResult<Authorities> {
+        let authorities = Authorities::only(self.secret(self.spec.ca_secret.as_ref()).await?.as_deref());
+        let authorities = authorities.map_err(|error| SourceError(format!("the secret of `--ca-secret`: {error}")))?;
+        Ok(authorities.accepting_classic(self.spec.classic_certificates == Some(true)))
+    }
+
+    async fn identity(&self) -> SourceResult<Option<Identity>> {
+        let pem = self.secret(self.spec.certificate_secret.as_ref()).await?;
+        let identity = pem.map(|pem| Identity::from_pem(&pem, &pem)).transpose();
+        identity.map_err(|error| SourceError(format!("the link's certificate: {error}")))
+    }
+
     async fn credentials(self: Arc<Self>) -> SourceResult<Credentials> {
         let spec = &self.spec;
         let mut credentials = Credentials::default();
         if spec.tls {
-            credentials.trust =
-                Some(self.secret(spec.ca_secret.as_ref()).await?.map_or(Trust::System, Trust::Authorities));
-        }
-        if let Some(pem) = self.secret(spec.certificate_secret.as_ref()).await? {
-            credentials.identity = Some(
-                Identity::from_pem(&pem, &pem)
-                    .map_err(|error| SourceError(format!("the link's certificate: {error}")))?,
-            );
+            let identity = self.identity().await?;
+            credentials.encryption = Some(Encryption { authorities: self.authorities().await?, identity });
         }
         if let Some(login) = &spec.login {
             let password = self.secret(Some(&login.password_secret)).await?.unwrap_or_default();
@@ -65,6 +73,7 @@ impl Access {
 struct Source {
     client: Client,
     access: Arc<Access>,
+    schemas: tokio::sync::Mutex<RegistryCopy>,
 }
 
 #[async_trait]
@@ -87,6 +96,10 @@ impl workers::ports::Source for Source {
 
     async fn positions(&self, group: &SourceGroup, stable: bool) -> SourceResult<Vec<Position>> {
         self.client.positions(group, stable).await
+    }
+
+    async fn positions_in_bulk(&self, groups: &[&SourceGroup], stable: bool) -> BTreeMap<String, Vec<Position>> {
+        self.client.positions_in_bulk(groups, stable).await
     }
 
     async fn configured_groups(&self) -> SourceResult<Vec<String>> {
@@ -121,11 +134,19 @@ impl workers::ports::Source for Source {
         self.client.open_transaction(partition).await
     }
 
-    async fn copy_schemas(&self) -> SourceResult<()> {
+    async fn copy_schemas(
+        &self,
+        say: &workers::ports::SourceSay,
+        age_max: Option<base::Millis>,
+    ) -> SourceResult<Vec<String>> {
         let Access { node, spec } = &*self.access;
-        let Some(url) = &spec.registry else { return Ok(()) };
+        let Some(url) = &spec.registry else { return Ok(Vec::new()) };
+        let read_since = age_max.and_then(|age| Instant::now().checked_sub(Duration::from_millis(age.0)));
         let login = self.access.secret(spec.registry_secret.as_ref()).await?;
-        let authorities = self.access.secret(spec.ca_secret.as_ref()).await?;
-        SourceRegistry::new(url, login, authorities.as_deref())?.copy_to(&node.registry).await
+        let authorities = self.access.authorities().await?.and_those_of_host();
+        let mut copy = self.schemas.lock().await;
+        let encryption = Encryption { authorities, identity: self.access.identity().await? };
+        let source = Connection::new(url, login, encryption, copy.pace());
+        copy.update(&source, &node.registry, say, read_since).await
     }
 }

@@ -17,8 +17,18 @@ impl Setting {
         values.iter().try_for_each(|value| self.set(&mut parsed, value))?;
         // Single values stay as they were typed: parsing would replace a host's name with its address.
         let value = if self.is_list() { (self.get)(&parsed) } else { values.last().cloned().map(Value::String) };
-        let Some(value) = value else { return Ok(file.to_owned()) };
+        value.map_or(Ok(file.to_owned()), |value| self.replace(file, Some(value)))
+    }
 
+    /// The text of a configuration file without this setting.
+    ///
+    /// # Errors
+    /// If the text is not TOML.
+    pub fn remove(&self, file: &str) -> Result<String, SettingError> {
+        self.replace(file, None)
+    }
+
+    fn replace(&self, file: &str, value: Option<Value>) -> Result<String, SettingError> {
         let file = text::straighten(file);
         let table = DeTable::parse(&file).map_err(|error| SettingError::Syntax(Box::new(error)))?;
         let line_of = |at: usize| file[..at].matches('\n').count();
@@ -34,8 +44,10 @@ impl Setting {
         let mut lines: Vec<_> = file.lines().enumerate().filter(|(at, _)| !old.contains(at)).map(|it| it.1).collect();
         // Below a table's header it would belong to that table.
         let header = lines.iter().position(|line| line.trim_start().starts_with('['));
-        let line = format!("{} = {value}", self.key);
-        lines.insert(old.into_iter().min().or(header).unwrap_or(lines.len()), &line);
+        let line = value.map(|value| format!("{} = {value}", self.key));
+        if let Some(line) = &line {
+            lines.insert(old.into_iter().min().or(header).unwrap_or(lines.len()), line);
+        }
         Ok(lines.join("\n") + "\n")
     }
 }

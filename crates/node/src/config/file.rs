@@ -56,10 +56,11 @@ impl Config {
     pub fn parse(text: &str, path: &Path) -> Result<Config, ConfigError> {
         let text = text::straighten(text);
         let dir = path.parent().unwrap_or(Path::new(""));
-        let config = read(&text, dir).map_err(|(at, problem)| {
+        let mut config = read(&text, dir).map_err(|(at, problem)| {
             let line = 1 + text.bytes().take(at.start).filter(|byte| *byte == b'\n').count();
             ConfigError::Line { path: path.to_path_buf(), line, problem }
         })?;
+        config.state_dir = Some(path.with_extension("state")).filter(|dir| dir.is_dir());
         config.check().map_err(|problem| ConfigError::Whole { path: path.to_path_buf(), problem: problem.into() })?;
         Ok(config)
     }

@@ -2,6 +2,7 @@
 
 mod edit;
 mod file;
+mod reach;
 mod settings;
 mod text;
 mod values;
@@ -63,6 +64,13 @@ pub struct Config {
     pub acme_eab_key_file: Option<PathBuf>,
     /// UDP and TCP, for peers.
     pub peer_listen: SocketAddr,
+    /// Where other nodes are told to connect; by default `peer_listen`.
+    pub peer_advertise: Option<Peer>,
+    /// The interface whose address replaces that of `peer_listen` while the host lacks that: see [`crate::follow_interface`].
+    pub follow_interface: Option<String>,
+    /// For the connections to other people's servers, in place of the environment's.
+    pub proxy: Option<url::Url>,
+    pub no_proxy: Vec<String>,
     /// Whether bulk data goes to and from peers over TCP, where it can.
     pub peer_tcp: bool,
     /// Whether small writes to the log may use io_uring.
@@ -125,22 +133,13 @@ pub struct Config {
     pub election_timeout: Millis,
     /// Whether it comes from a file: errors then name its keys, and otherwise flags.
     pub in_file: bool,
+    /// The directory with the [host's record](crate::standing), which lies beside the configuration file. Only the packages make one.
+    pub state_dir: Option<PathBuf>,
     /// What the API serves to browsers. The program sets it, not the user.
     pub console: frontends::rest::ConsoleFiles,
 }
 
 impl Config {
-    /// Where the entrance listens for HTTP and for HTTPS. A node that only its own host reaches keeps its apps there too.
-    #[must_use]
-    pub fn entrance(&self) -> [SocketAddr; 2] {
-        let [http, https] = if self.peer_listen.ip().is_loopback() {
-            [7480, 7443].map(|port| SocketAddr::from(([127, 0, 0, 1], port)))
-        } else {
-            [80, 443].map(|port| SocketAddr::from(([0, 0, 0, 0], port)))
-        };
-        [self.http_listen.unwrap_or(http), self.https_listen.unwrap_or(https)]
-    }
-
     /// The settings of the connections to other nodes.
     pub(crate) fn transport(&self, identity: &transport::Identity) -> transport::TransportConfig {
         transport::TransportConfig {
@@ -176,6 +175,10 @@ impl Config {
             acme_eab_key_id: None,
             acme_eab_key_file: None,
             peer_listen: loopback(PEER_PORT),
+            peer_advertise: None,
+            follow_interface: None,
+            proxy: None,
+            no_proxy: Vec::new(),
             peer_tcp: true,
             io_uring: true,
             kafka_advertise: None,
@@ -205,6 +208,7 @@ impl Config {
             heartbeat_interval: limits::HEARTBEAT_INTERVAL,
             election_timeout: limits::ELECTION_TIMEOUT_MIN,
             in_file: false,
+            state_dir: None,
             console: Default::default(),
         }
     }
@@ -222,25 +226,14 @@ impl Config {
         settings::named(key, self.in_file)
     }
 
-    /// Whether others can be told where to reach what listens here: an address such as 0.0.0.0 is every address of this
-    /// host, and none to connect to.
-    fn check_reach(&self) -> Result<(), SettingError> {
-        let peer = self.peer_listen;
-        if peer.ip().is_unspecified() {
-            let example = format!("{}:{}", values::EXAMPLE_HOST, peer.port());
-            let reason = format!("name the one address at which other nodes reach this host, such as {example}");
-            return Err(values::unusable(format!("{} {peer}", self.named("peer_listen")), reason));
-        }
-        for (listens, clients, listen, advertises, advertise) in [
-            ("kafka_listen", "Kafka clients", self.kafka_listen, "kafka_advertise", &self.kafka_advertise),
-            ("api_listen", "users of the API", self.api_listen, "api_advertise", &self.api_advertise),
-        ] {
-            if listen.ip().is_unspecified() && advertise.is_none() {
-                let advertise = self.named(advertises);
-                return Err(SettingError::NotAdvertised { told: self.named(listens), listen, clients, advertise });
+    /// The advice to give a setting a value, in the form that works for this node.
+    pub(crate) fn advice(&self, key: &str, value: &str) -> String {
+        match self.state_dir {
+            Some(_) => {
+                format!("run `sudo muster service configure {} {value}` on its host", settings::named(key, false))
             }
+            None => format!("set {} to {value}, and restart it", self.named(key)),
         }
-        Ok(())
     }
 
     /// Whether enough heartbeats fit into an election timeout.

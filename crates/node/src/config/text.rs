@@ -72,9 +72,12 @@ pub(super) fn explain(line: &str, said: &str, at: &str) -> String {
         Some((key, "")) if !key.is_empty() => {
             format!("{key} has no value: write it after the \"=\", or remove the line")
         }
-        // A token is a secret, and errors end up in logs.
+        // A token and the login of a proxy are secrets, and errors end up in logs.
         Some(("join", value)) if !quoted(value) => {
             "the value of join must be in quotes: join = \"muster1_...\"".to_owned()
+        }
+        Some(("proxy", value)) if !quoted(value) => {
+            "the value of proxy must be in quotes: proxy = \"http://HOST:PORT\"".to_owned()
         }
         Some((key, value)) if !key.is_empty() && !quoted(value) => {
             format!("the value of {key} must be in quotes: {key} = {value:?}")

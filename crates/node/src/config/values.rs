@@ -199,6 +199,38 @@ impl<'a> Input<'a> {
         Ok(self.text.to_owned())
     }
 
+    /// The same for other nodes, which take only addresses. A name is therefore resolved at each start.
+    pub fn advertised_peer(self) -> Result<Peer, SettingError> {
+        self.advertised()?;
+        let addresses = match self.text.parse() {
+            Ok(address) => vec![address],
+            Err(_) => {
+                let (host, port) = self.name_and_port()?;
+                resolve(host, port).map_err(|why| unusable(self.told, format!("cannot resolve {host} ({why})")))?
+            }
+        };
+        // Many hosts list their own name under 127.0.1.1.
+        if self.host_name().is_some_and(|name| name != "localhost") && addresses.iter().any(|at| at.ip().is_loopback())
+        {
+            return Err(unusable(self.told, "that name is loopback here (see /etc/hosts): write the address"));
+        }
+        Ok(Peer { told: self.text.to_owned(), addresses })
+    }
+
+    pub fn interface(self) -> Result<String, SettingError> {
+        let is_name =
+            (1..16).contains(&self.text.len()) && self.text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'/');
+        is_name.then(|| self.text.to_owned()).ok_or_else(|| self.must_be("the name of an interface, such as eth0"))
+    }
+
+    /// The error does not quote the value, which may contain a password.
+    pub fn proxy(self) -> Result<url::Url, SettingError> {
+        let url = tls::outgoing::proxy::parse(self.text).filter(|url| url.scheme() == "http");
+        url.ok_or_else(|| {
+            unusable(self.told, "write http://HOST:PORT, or http://USER:PASSWORD@HOST:PORT with %23 for # and so on")
+        })
+    }
+
     /// The host of `HOST:PORT`, unless it is an address.
     pub fn host_name(self) -> Option<String> {
         let (host, _) = self.text.trim().rsplit_once(':')?;

@@ -102,7 +102,9 @@ async fn call(transport: &Transport, config: &Config, token: &JoinToken, seed: &
             let remedy = match seed.direct.iter().all(|address| operations::is_loopback(address)) {
                 true => "start it; for other hosts to join, set its peer_listen to an address that they reach",
                 false => {
-                    "check `muster status` there, and let UDP on that port through the firewalls, in both directions"
+                    "check `muster status` there, and let UDP on that port through the firewalls, in both directions. If this host \
+                     reaches that one only at a public address, run `sudo muster service configure --peer-advertise \
+                     PUBLIC:7401` there, and create a new token"
                 }
             };
             return vec![Finding::error("peers", format!("{member} cannot be asked: {reason}"), remedy)];

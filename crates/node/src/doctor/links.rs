@@ -36,7 +36,9 @@ pub(super) async fn check(handle: &NodeHandle, transport: &Transport) -> Vec<Lin
                 None => Err(peer.last_error.unwrap_or_else(|| "there is no connection yet".to_owned())),
             };
             let kafka_error = if let Some(kafka) = kafka { connect_error(&kafka).await } else { None };
-            Link { to: peer.node, round_trip_us, kafka_error, tcp_error }
+            let (has_stranger, calls_from) =
+                (peer.has_stranger.then_some(true), peer.calls_from.map(|from| from.to_string()));
+            Link { to: peer.node, round_trip_us, kafka_error, tcp_error, has_stranger, calls_from }
         }
     };
     // Such a refusal has passed all firewalls, and stands until the next dial although the peer has started since.

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use ports::Finding;
 
+use crate::addresses::bindable;
 use crate::config::Config;
 
 const CHECK: &str = "ports";
@@ -21,12 +22,14 @@ pub(super) fn check(config: &Config, node: Option<u32>) -> Vec<Finding> {
         ("postgres_listen", "tcp", config.postgres_listen),
     ];
     let one = |(key, protocol, address): (&str, &str, Option<SocketAddr>)| {
-        let (address, setting) = (address?, config.named(key));
+        let (address, setting) = (bindable(address?), config.named(key));
         let what = format!("{} {address} ({setting})", protocol.to_uppercase());
         let bound =
             if protocol == "udp" { UdpSocket::bind(address).map(drop) } else { TcpListener::bind(address).map(drop) };
         Some(match bound {
             Ok(()) => Finding::ok(CHECK, format!("{what} is free")),
+            // The check of the address says what to do.
+            Err(error) if error.kind() == ErrorKind::AddrNotAvailable => return None,
             Err(error) if error.kind() != ErrorKind::AddrInUse => refused(&what, &setting, &error),
             Err(_) => in_use(&what, &setting, listener(protocol, address.port()), node),
         })
@@ -36,7 +39,6 @@ pub(super) fn check(config: &Config, node: Option<u32>) -> Vec<Finding> {
 
 fn refused(what: &str, setting: &str, error: &io::Error) -> Finding {
     let (reason, remedy) = match error.kind() {
-        ErrorKind::AddrNotAvailable => ("this host has no such address".into(), "an address that `ip address` shows"),
         ErrorKind::PermissionDenied => ("this user may not open it".into(), "a port above 1023"),
         _ => (error.to_string(), "another address"),
     };

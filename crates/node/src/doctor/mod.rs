@@ -5,6 +5,7 @@ pub(crate) mod dry_run;
 mod host;
 mod links;
 mod listeners;
+mod place;
 
 use std::sync::Arc;
 
@@ -27,11 +28,19 @@ pub(crate) fn serve(services: &Services, handle: &NodeHandle, transport: &Transp
         let (handle, transport, vmm, config) = parts.clone();
         async move {
             let mesh = Mesh::of(handle.metadata().nodes.len());
-            let (links, disk, hypervisor) =
-                tokio::join!(links::check(&handle, &transport), disk::check(&config.data_dir, mesh), vmm.detect());
+            let (links, disk, hypervisor, servers) = tokio::join!(
+                links::check(&handle, &transport),
+                disk::check(&config.data_dir, mesh),
+                vmm.detect(),
+                crate::outgoing::findings()
+            );
             let mut findings = Vec::from_iter(links::own_addresses(&handle));
-            findings.extend(disk);
-            let host = move || host::check(&config, getrlimit(Resource::Nofile).current, &hypervisor);
+            findings.extend(disk.into_iter().chain(servers));
+            let bound = transport.listen_addrs().first().copied().unwrap_or(config.peer_listen);
+            let host = move || {
+                let of_host = host::check(&config, getrlimit(Resource::Nofile).current, &hypervisor);
+                [of_host, place::of_node(&config, &handle, bound)].concat()
+            };
             findings.extend(tokio::task::spawn_blocking(host).await.unwrap_or_default());
             Ok(Examination { findings, links })
         }
@@ -44,9 +53,10 @@ pub(crate) fn serve(services: &Services, handle: &NodeHandle, transport: &Transp
 /// # Errors
 /// If no thread can be started.
 pub fn examine_host(config: &Config) -> Result<Vec<Finding>, NodeError> {
+    let config = &crate::follow_interface(config.clone());
     let running = listeners::user_of(&config.data_dir.join("lock"));
     let mut findings = listeners::check(config, running);
-    findings.extend(files(config));
+    findings.extend(files(config).into_iter().chain(place::of_host(config)));
     // A node raises its limit as far as it may.
     findings.extend(host::check(config, getrlimit(Resource::Nofile).maximum, &vmm::find_hypervisor()));
     let runtime = crate::tasks::async_runtime()?;

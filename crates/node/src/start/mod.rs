@@ -2,6 +2,7 @@
 
 mod core_thread;
 mod enroll;
+mod prepare;
 mod stop;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -25,6 +26,8 @@ use wire::{Member, NodeAddress};
 
 use self::core_thread::{Wiring, ended_by_core, wait_recovered};
 pub use self::enroll::enroll;
+pub(crate) use self::prepare::missing_address;
+pub use self::prepare::obstacle;
 pub use self::stop::run;
 use crate::config::Config;
 use crate::data_dir::{ClusterRecord, ClusterRecordWriter, DataDir};
@@ -220,15 +223,18 @@ fn member(
     hypervisor: Option<&vmm::Hypervisor>,
 ) -> Result<Member, NodeError> {
     find_journals(data, config)?.create()?;
+    if let Some(advertised) = config.peer_advertise.as_ref().and_then(|peer| peer.addresses.first()) {
+        transport.advertise_port(advertised.port());
+    }
     Ok(Member {
         node: NodeId(0),
         name: config.name.clone(),
         address: NodeAddress {
             endpoint: transport.endpoint_id(),
-            direct: transport.listen_addrs().iter().map(ToString::to_string).collect(),
+            direct: transport.listen_addrs().into_iter().flat_map(|bound| config.peer_addresses(bound)).collect(),
             relay_url: config.relay.clone(),
-            kafka: config.kafka_advertise.clone().unwrap_or_else(|| kafka.to_string()),
-            api: config.api_advertise.clone().unwrap_or_else(|| api.to_string()),
+            kafka: config.kafka_address(kafka),
+            api: config.api_address(api),
         },
         capabilities: host::measure(data.path(), hypervisor),
         labels: config.labels.clone(),
@@ -350,7 +356,7 @@ impl Parts {
         )?;
         tasks::start(&tree, "joins", ended_by_node(join::serve_calls(resources.handle.clone(), join_queue)))?;
 
-        let core_config = core_config(config, me, &record);
+        let (core_config, generation) = (core_config(config, me, &record), record.generation());
         let sinks = NodeSinks {
             vm_actions,
             joins,
@@ -373,6 +379,13 @@ impl Parts {
             wiring.start(&core_config, inboxes.into_iter().zip(resources.requests), (sinks, vms), &stop_core)?;
         wait_recovered(recovered_rx, &mut core_ended, &mut departed, &stop_core).await?;
         tasks::start(&tree, "record/log-ends", log_ends.clone().run())?;
+        if let Some(dir) = config.state_dir.clone() {
+            tasks::start(
+                &tree,
+                "record/host",
+                crate::standing::keep_record(dir, handle.clone(), config.name.clone(), generation),
+            )?;
+        }
         let http = crate::apps::HttpEntrance::new(
             balancer.clone(),
             vault.clone(),
@@ -380,7 +393,8 @@ impl Parts {
             config.entrance(),
             config.trusted_proxies.clone(),
         );
-        tasks::start(&tree, "apps/ports", crate::apps::publish(balancer.clone(), http, services.clone()))?;
+        let ports = crate::apps::publish(balancer.clone(), http, services.clone(), config.peer_listen.is_ipv6());
+        tasks::start(&tree, "apps/ports", ports)?;
         let kafka = listeners.kafka_address;
         let api = listeners.api_address;
         let scraper = Scraper {
@@ -421,6 +435,7 @@ fn serve_diagnostics(services: &Services, scraper: &Scraper, vmm: &Arc<Vmm>, lis
     let Scraper { handle, registry, supervisor, transport, .. } = scraper.clone();
     crate::doctor::serve(services, &handle, &transport, vmm, config);
     crate::peer_paths::serve(services, transport.clone());
+    crate::outgoing::serve(services);
     crate::report::serve(services, scraper, config);
     let (vmm, connections) = (vmm.clone(), listeners.kafka_connections());
     crate::activity::serve(

@@ -9,6 +9,7 @@ use super::{Node, ended_by_core};
 use crate::config::Config;
 use crate::driver::Departed;
 use crate::error::NodeError;
+use crate::in_place::OpenedDir;
 use crate::vms;
 
 /// How long VMs may take to power off when the node stops.
@@ -25,21 +26,40 @@ pub(super) const TASKS_END: Duration = Duration::from_secs(3);
 /// # Errors
 /// If it cannot start, or stops because of a failure.
 pub fn run(config: Config, ready: Box<dyn FnOnce(&Node) + '_>) -> Result<(), NodeError> {
+    let effective = super::prepare::prepare(&config)?;
+    let dir = &effective.data_dir;
+    std::fs::create_dir_all(dir).map_err(NodeError::file("make the directory", dir))?;
+    let opened = dir.canonicalize().and_then(|dir| OpenedDir::open(&dir));
+    opened.and_then(OpenedDir::end_process_if_replaced).map_err(NodeError::file("open", dir))?;
     let runtime = crate::tasks::async_runtime()?;
-    let data_dir = config.data_dir.clone();
+    let address = effective.peer_listen.ip();
+    if address != config.peer_listen.ip() {
+        tracing::info!(%address, configured = %config.peer_listen.ip(), "listening on the interface's present address");
+    }
     let ends_vms = runtime.block_on(async {
         let mut signals = Signals::new()?;
         let mut node = tokio::select! {
-            node = Node::start(config) => node?,
+            node = Node::start(effective) => node?,
             why = signals.recv() => return Ok(why == Why::Interrupt),
         };
-        match until_ended(&mut node, &mut signals, ready).await {
+        let ended = tokio::select! {
+            ended = until_ended(&mut node, &mut signals, ready) => ended,
+            address = crate::interface::until_moved(&config, address) => Err(NodeError::Moved(address)),
+        };
+        match ended {
+            Err(moved @ NodeError::Moved(_)) => {
+                node.stop(Why::Terminate).await;
+                Err(moved)
+            }
             Ok(why) => {
                 tracing::info!("stopping");
                 // A second signal does not wait for peers, and only for guests that have disks to write out.
                 tokio::select! {
                     () = node.stop(why) => {}
                     _ = signals.recv() => tracing::warn!("stopped immediately"),
+                }
+                if why == Why::Left {
+                    crate::standing::note_removal(&config);
                 }
                 Ok(why != Why::Terminate)
             }
@@ -54,9 +74,12 @@ pub fn run(config: Config, ready: Box<dyn FnOnce(&Node) + '_>) -> Result<(), Nod
         }
     });
     runtime.shutdown_timeout(Duration::from_secs(1));
+    if matches!(ends_vms, Err(NodeError::Expelled(_))) {
+        crate::standing::note_removal(&config);
+    }
     // Guests that had no time to power off, or that were not adopted yet.
     if matches!(ends_vms, Ok(true) | Err(NodeError::Expelled(_)))
-        && let Err(error) = vms::end_own_vms(&data_dir)
+        && let Err(error) = vms::end_own_vms(&config.data_dir)
     {
         tracing::error!(%error, "VMs of this node may still run");
     }

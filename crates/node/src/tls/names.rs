@@ -10,11 +10,12 @@ const HOST_ADDRESSES_MAX: usize = 128;
 
 /// The hosts to which clients on other machines are sent.
 pub(super) fn advertised(config: &Config) -> BTreeSet<String> {
-    let listeners = [(&config.kafka_advertise, config.kafka_listen), (&config.api_advertise, config.api_listen)];
-    let hosts = listeners.into_iter().filter_map(|(advertise, listen)| match advertise {
-        Some(address) => Some(address.rsplit_once(':')?.0.trim_matches(['[', ']']).to_owned()),
-        None => (!listen.ip().is_loopback()).then(|| listen.ip().to_string()),
-    });
+    let listeners = [
+        (&config.kafka_advertise, config.kafka_listen, config.kafka_address(config.kafka_listen)),
+        (&config.api_advertise, config.api_listen, config.api_address(config.api_listen)),
+    ];
+    let public = listeners.into_iter().filter(|(named, listen, _)| named.is_some() || !listen.ip().is_loopback());
+    let hosts = public.filter_map(|(.., told)| Some(told.rsplit_once(':')?.0.trim_matches(['[', ']']).to_owned()));
     hosts.collect()
 }
 

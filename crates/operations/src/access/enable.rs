@@ -27,14 +27,14 @@ fn admin() -> String {
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
-struct Output {
+pub struct Output {
     mode: AccessMode,
     /// The administrator who was created; null if there already was one.
-    user: Option<String>,
+    pub user: Option<String>,
     /// That user's password. It is shown only once.
-    password: Option<String>,
+    pub password: Option<String>,
     /// Of the cluster's certificate authority, for `muster login`.
-    fingerprint: String,
+    pub fingerprint: String,
     #[serde(flatten)]
     survey: Survey,
 }

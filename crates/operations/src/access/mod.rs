@@ -2,13 +2,13 @@
 
 pub(crate) mod credentials;
 mod disable;
-mod enable;
+pub(crate) mod enable;
 pub(crate) mod expiry;
 mod login;
 mod logout;
 mod redeem;
 pub(crate) mod report;
-mod status;
+pub(crate) mod status;
 pub(crate) mod whoami;
 
 use std::sync::Arc;

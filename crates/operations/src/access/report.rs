@@ -40,7 +40,7 @@ pub(crate) struct ClientView {
     /// Its client id or user agent.
     client: String,
     /// Open connections; of the API, open streams.
-    connections: u32,
+    pub(super) connections: u32,
 }
 
 fn survey(metadata: &Metadata, answers: impl Iterator<Item = (NodeId, Result<AccessReport, RequestError>)>) -> Survey {

@@ -9,10 +9,18 @@ use serde::{Deserialize, Serialize};
 use super::report::{self, Survey, survey_all};
 
 #[derive(Serialize, Deserialize, JsonSchema)]
-pub(super) struct Output {
+pub struct Output {
     pub mode: AccessMode,
     #[serde(flatten)]
-    pub survey: Survey,
+    pub(super) survey: Survey,
+}
+
+impl Output {
+    /// Whether requiring logins now would cut off a Kafka client, or one that streams.
+    #[must_use]
+    pub fn has_connected_clients(&self) -> bool {
+        self.survey.clients_without_login.iter().any(|client| client.connections > 0)
+    }
 }
 
 pub(crate) fn operation() -> Operation<Ports> {

@@ -1,6 +1,6 @@
 //! What shows only when the answers of all nodes are put together.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use base::Mesh;
 use base::limits::NODE_UNREACHABLE_AFTER;
@@ -25,6 +25,7 @@ pub(super) fn findings(nodes: &[Node]) -> Vec<Finding> {
     for node in nodes {
         let mut findings = state(node);
         findings.extend(peers(node, nodes).into_iter().chain(tcp(node, nodes)).chain(kafka(node, nodes)));
+        findings.extend(translated(node, nodes));
         if let Ok(Examined { clock_lead_ms, examination }) = &node.answer {
             let other = reference.filter(|(_, other)| *other != name(node));
             findings.extend(other.map(|(lead, other)| Finding::of_clock_skew(clock_lead_ms - lead, other)));
@@ -110,7 +111,7 @@ fn peers(to: &Node, nodes: &[Node]) -> Option<Finding> {
         return Some(Finding::error(
             check,
             format!("it cannot be reached from {}: {reason}", some_names(&cut)),
-            format!("if it runs, let UDP to and from {address} through the firewalls on both hosts and between them"),
+            remedy_for_unreached(to, nodes, &address),
         ));
     }
     let slowest = views.iter().filter_map(|(from, reach)| Some((reach.clone().ok()??, *from))).max();
@@ -124,6 +125,40 @@ fn peers(to: &Node, nodes: &[Node]) -> Option<Finding> {
         )),
         Some((us, _)) => Some(Finding::ok(check, format!("{reached}, within {:.1} ms", us as f64 / 1_000.0))),
     }
+}
+
+fn remedy_for_unreached(to: &Node, nodes: &[Node], address: &str) -> String {
+    if nodes.iter().filter_map(|from| link(from, to)).any(|link| link.has_stranger == Some(true)) {
+        return format!(
+            "another node has its address {address}, or an earlier one. Only if the doctor on its host says that its data is lost, \
+             run `muster node remove {}`, and let that host join again; otherwise start it, or correct one of the addresses",
+            name(to)
+        );
+    }
+    format!(
+        "if it runs, let UDP to and from {address} through the firewalls on both hosts and between them; if it has moved, see \
+         `muster doctor` on its host"
+    )
+}
+
+/// A node behind address translation may be reached over the connections that it opens, but never by another such node.
+fn translated(to: &Node, nodes: &[Node]) -> Option<Finding> {
+    let address = &to.record.member.address;
+    let known = Vec::from_iter(address.direct.iter().filter_map(|text| text.parse::<SocketAddr>().ok()));
+    let seen = nodes.iter().filter_map(|from| link(from, to)?.calls_from.as_ref()?.parse::<SocketAddr>().ok());
+    let is_private = |at: &SocketAddr| matches!(at.ip(), IpAddr::V4(ip) if ip.is_private());
+    // A host with a public address may call its neighbours from a private one.
+    let seen = seen.filter(|seen| known.iter().all(|known| known.ip() != seen.ip() && is_private(known)));
+    let (seen, known) = (seen.min_by_key(is_private).filter(|_| address.relay_url.is_none())?, known.first()?);
+    let public = SocketAddr::new(seen.ip(), known.port());
+    Some(Finding::warning(
+        "peers",
+        format!("it tells other nodes {known}, but its calls come from {}", seen.ip()),
+        format!(
+            "if its address is translated, set peer_advertise: `sudo muster service configure --now --peer-advertise {public}` \
+             on its host"
+        ),
+    ))
 }
 
 fn tcp(to: &Node, nodes: &[Node]) -> Option<Finding> {
@@ -187,8 +222,15 @@ mod tests {
             let member = wire::Member { node: NodeId(id), name: format!("node{id}"), ..wire::Member::default() };
             let (meta_replica, lifecycle) = (ReplicaId(id), NodeLifecycle::Active);
             let peers = others().map(|other| (other, 10)).collect();
-            let links =
-                others().map(|to| Link { to, round_trip_us: Ok(300), kafka_error: None, tcp_error: None }).collect();
+            let link = |to| Link {
+                to,
+                round_trip_us: Ok(300),
+                kafka_error: None,
+                tcp_error: None,
+                has_stranger: None,
+                calls_from: None,
+            };
+            let links = others().map(link).collect();
             Surveyed {
                 record: NodeRecord { member, meta_replica, joined: Wall(0), lifecycle, successor: None },
                 status: Some(NodeStatus { node: NodeId(id), ready: true, peers, ..NodeStatus::default() }),

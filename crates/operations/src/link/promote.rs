@@ -12,6 +12,8 @@ use super::view::{LinkView, section};
 use crate::common::{before_deadline, command};
 
 const POLL: Millis = Millis(20);
+/// A registry that limits its rate takes a while to tell the settings of thousands of subjects once more.
+const DEADLINE: Millis = Millis(180_000);
 const ANSWER_RESERVE: Millis = Millis(500);
 
 #[derive(Deserialize, JsonSchema)]
@@ -37,6 +39,7 @@ pub(super) fn operation() -> Operation<Ports> {
         .docs("Stop the source's producers and consumers first. Unless the copy is complete within 10 s, the link keeps following. A promotion is final.")
         .examples(&[Example { command: "muster link promote old", says: "finish a move" }, Example { command: "muster link promote old --force", says: "the source is lost" }])
         .changes_state(Permission::Admin, Idempotency::Keyed)
+        .limits(rpc::Limits { deadline: DEADLINE, ..rpc::Limits::default() })
         .audited(&["name", "force"])
         .positional(&["name"])
         .text(text)

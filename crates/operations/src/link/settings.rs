@@ -28,8 +28,10 @@ pub(super) struct Settings {
     exclude: Option<Vec<String>>,
     /// Connect with TLS.
     tls: Option<bool>,
-    /// Name of the secret with the source's certificate authority in PEM. The default is the system's authorities.
+    /// Name of the secret with the source's certificate authority in PEM, or its servers' own certificates. The default is the system's authorities.
     ca_secret: Option<String>,
+    /// Accept certificates of that authority which name their host only in the common name.
+    classic_certificates: Option<bool>,
     /// Name of the secret with a client certificate and its key in PEM.
     certificate_secret: Option<String>,
     /// Log in with SASL as this user.
@@ -85,6 +87,7 @@ impl Settings {
             exclude: Some(spec.excluded.clone()),
             tls: Some(spec.tls),
             ca_secret: text(spec.ca_secret.as_ref()),
+            classic_certificates: Some(spec.classic_certificates.is_some()),
             certificate_secret: text(spec.certificate_secret.as_ref()),
             user: text(login.map(|it| &it.user)),
             password_secret: text(login.map(|it| &it.password_secret)),
@@ -122,6 +125,7 @@ impl Settings {
             excluded: self.exclude.as_deref().map_or(old.excluded, split),
             tls: self.tls.unwrap_or(old.tls),
             ca_secret: changed(self.ca_secret, old.ca_secret),
+            classic_certificates: self.classic_certificates.or(old.classic_certificates).filter(|is_set| *is_set),
             certificate_secret: changed(self.certificate_secret, old.certificate_secret),
             login,
             without_acls: self.without_acls.unwrap_or(old.without_acls),
@@ -148,6 +152,9 @@ fn check(spec: &LinkSpec) -> Result<(), OpError> {
     }
     if !spec.tls && (spec.certificate_secret.is_some() || spec.ca_secret.is_some() && spec.registry.is_none()) {
         return Err(OpError::field("tls", "must be set for certificates to be used"));
+    }
+    if spec.classic_certificates.is_some() && spec.ca_secret.is_none() {
+        return Err(OpError::field("ca_secret", "must name the authority whose classic certificates are accepted"));
     }
     let is_plain =
         |url: Url| matches!(url.scheme(), "http" | "https") && !url.authority().contains('@') && url.query().is_none();

@@ -34,6 +34,7 @@ fn text(link: LinkView) -> String {
         if link.topics.is_empty() { String::new() } else { human::table_of(TOPICS, &link.topics) },
         section("Obstacles", &link.obstacles),
         section("Missed", &link.missed),
+        section("Notes", &link.notes),
         section("Before a promotion", &link.unfinished),
     ])
 }

@@ -32,6 +32,9 @@ pub(super) struct LinkView {
     pub unfinished: Vec<String>,
     /// The last records of each topic that the source deleted before they were copied.
     pub missed: Vec<String>,
+    /// Settings of the source that muster does not have. They prevent nothing.
+    #[serde(default)]
+    pub notes: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -90,6 +93,7 @@ impl LinkView {
             obstacles,
             unfinished,
             missed,
+            notes: lag.and_then(|lag| lag.notes.clone()).unwrap_or_default(),
         }
     }
 }

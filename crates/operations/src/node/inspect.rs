@@ -50,6 +50,7 @@ const LINES: &[Column] = &[
     Column::plain("replicas", "/replicas"),
     Column::plain("api", "/api"),
     Column::plain("kafka", "/kafka"),
+    Column::plain("peer", "/peer"),
     Column::plain("labels", "/labels"),
     Column::plain("version", "/version"),
     Column::plain("accelerator", "/accelerator"),

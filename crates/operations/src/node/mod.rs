@@ -19,6 +19,7 @@ pub(crate) mod drain;
 mod inspect;
 pub(crate) mod leave;
 pub(crate) mod list;
+mod outgoing;
 pub(crate) mod peers;
 mod plan;
 pub(crate) mod remove;
@@ -38,6 +39,7 @@ pub(crate) fn operations() -> Vec<rpc::Operation<ports::Ports>> {
         inspect::operation(),
         leave::operation(),
         list::operation(),
+        outgoing::operation(),
         peers::operation(),
         remove::operation(),
         replace::operation(),

@@ -97,20 +97,17 @@ async fn run(mut call: Call<Ports>, input: Input) -> Result<Output, OpError> {
 }
 
 fn text(output: Output) -> String {
-    let note = match output.token.parse() {
-        Ok(token) if only_here(&token) => {
-            "Only this host can use it, because the members listen for other nodes on loopback. To let other hosts join, \
-             start the members with --peer-listen ADDR:PORT, or pass that to `sudo muster service configure`."
-        }
-        _ => {
-            "ADDR:PORT is an address of the new host that the members can reach, such as 10.0.0.2:7401. If muster was \
-             installed there from a package, `sudo muster join TOKEN` is enough."
-        }
-    };
+    let (token, command) = (human::one_line(&output.token), human::one_line(&output.command));
+    if output.token.parse().is_ok_and(|token| only_here(&token)) {
+        return format!(
+            "{token}\n\nRun on the new host:\n\n  {command}\n\nOnly this host can use it, because the members listen for \
+             other nodes on loopback. To let other hosts join, run `sudo muster init`, or start the members with --peer-listen \
+             ADDR:PORT."
+        );
+    }
     format!(
-        "{}\n\nRun on the new host:\n\n  {}\n\n{note}",
-        human::one_line(&output.token),
-        human::one_line(&output.command)
+        "{token}\n\nRun on the new host, after installing the package:\n\n  sudo muster join {token}\n\nWithout the \
+         package, leave out sudo, and add --peer-listen ADDR:PORT with an address of the new host, such as 10.0.0.2:7401."
     )
 }
 

@@ -27,6 +27,9 @@ struct Input {
     address: Option<String>,
 }
 
+const ONLY_HERE: &str = "this works only on this host, because the API listens on loopback. For other hosts, set api_listen, \
+                         as with `sudo muster service configure --api-listen '[::]:7400'`, and invite again";
+
 fn lifetime() -> String {
     "3d".into()
 }
@@ -43,6 +46,9 @@ struct Output {
     invitation: String,
     /// When it expires, in milliseconds since 1970.
     expires_ms: i64,
+    /// Why it does not work from other hosts, and what to do; null if it does.
+    #[serde(default)]
+    warning: Option<String>,
 }
 
 pub(crate) fn operation() -> Operation<Ports> {
@@ -70,7 +76,9 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     let metadata = latest(&call).await?;
     crate::access::credentials::require_manager(&call, &metadata, &name)?;
     access::require_enabled(&metadata)?;
-    let address = input.address.unwrap_or_else(|| api_address(&metadata, call.context.core.me()));
+    let advertised = api_address(&metadata, call.context.core.me());
+    let warning = (input.address.is_none() && crate::is_loopback(&advertised)).then(|| ONLY_HERE.to_owned());
+    let address = input.address.unwrap_or(advertised);
     if address.is_empty() || !address.chars().all(|c| c.is_ascii_alphanumeric() || ".-_:[]/".contains(c)) {
         return Err(OpError::field("address", "must be HOST:PORT, such as node1.example.org:7400"));
     }
@@ -87,7 +95,7 @@ async fn run(call: Call<Ports>, input: Input) -> Result<Output, OpError> {
     // Shells expand the brackets of an IPv6 address.
     let quote = if address.contains('[') { "'" } else { "" };
     let command = format!("muster login {quote}{address}{quote} --fingerprint {fingerprint} --invitation {invitation}");
-    Ok(Output { name, command, address, fingerprint, invitation, expires_ms: expires.0 })
+    Ok(Output { name, command, address, fingerprint, invitation, expires_ms: expires.0, warning })
 }
 
 /// This node's, unless only that of another can be reached from other hosts.

@@ -53,6 +53,12 @@ pub struct Link {
     /// Why the TCP port that the other offers for replication does not accept a connection.
     #[n(3)]
     pub tcp_error: Option<String>,
+    /// A node with another key answers at the other's address.
+    #[n(4)]
+    pub has_stranger: Option<bool>,
+    /// The address from which the other's own connection comes.
+    #[n(5)]
+    pub calls_from: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode, Serialize, Deserialize, JsonSchema)]

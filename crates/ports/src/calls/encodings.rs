@@ -42,7 +42,8 @@ fn calls_since_version_5() {
 
     let source = ProbedSource { cluster: "id".into(), topics: texts("a") };
     check(&mut fixtures, &ProbeSource(LinkSpec::default()), &source);
-    let lag = LinkLag { measured: Wall(1), topics: [("a".into(), Some(2))].into(), unfinished: texts("why") };
+    let lag =
+        LinkLag { measured: Wall(1), topics: [("a".into(), Some(2))].into(), unfinished: texts("why"), notes: None };
     check(&mut fixtures, &GetLinkLags, &[("old".into(), lag)].into());
 
     check(&mut fixtures, &ProbeTierStore { store: TierStore::default(), sets_up: true }, &1);

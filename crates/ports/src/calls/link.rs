@@ -46,6 +46,9 @@ pub struct LinkLag {
     /// These are normal while the source is in use, but prevent a promotion.
     #[n(2)]
     pub unfinished: Vec<String>,
+    /// These settings of the source have another value here.
+    #[n(3)]
+    pub notes: Option<Vec<String>>,
 }
 
 impl LinkLag {

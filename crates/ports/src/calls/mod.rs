@@ -31,7 +31,9 @@ pub use self::erlang::{AskHolder, BeamOutcome, BeamRequest, ProbeCluster, TraceO
 pub use self::guest::{GuestCommand, ReadConsole, WriteConsole};
 pub use self::link::{GetLinkLags, LinkLag, ProbeSource, ProbedSource};
 pub use self::load::{GetLoad, Load, NodeUsage, Reading, VmReading};
-pub use self::node::{GetMetrics, GetNodeReport, GetPeerPaths, GetPortProblems, NodeReport, PeerPaths};
+pub use self::node::{
+    GetMetrics, GetNodeReport, GetOutgoing, GetPeerPaths, GetPortProblems, NodeReport, Outgoing, PeerPaths,
+};
 pub use self::query::{GetQueryFiles, QueryFiles, RunQuery, SYSTEM_TABLES, keeper, system_table_names, wanted_kinds};
 pub use self::reports::{
     AccessReport, CertificateReport, GetAccessReport, GetCertificate, GetHealth, GetHostReports, HealthReport,

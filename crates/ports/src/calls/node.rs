@@ -43,6 +43,33 @@ pub struct NodeReport {
     pub files: BTreeMap<String, String>,
 }
 
+/// Asks a node for its [`Outgoing`] settings.
+#[derive(Encode, Decode)]
+pub struct GetOutgoing;
+
+impl HostCall for GetOutgoing {
+    const SERVICE: &'static str = "node.outgoing";
+    const IS_QUESTION: bool = true;
+    type Answer = Outgoing;
+}
+
+/// How a node calls other servers.
+#[derive(Default, Encode, Decode, Serialize, Deserialize, JsonSchema)]
+pub struct Outgoing {
+    /// The proxy's URL for plain HTTP. Only an admin sees its login.
+    #[n(0)]
+    pub http_proxy: Option<String>,
+    /// The same for HTTPS.
+    #[n(1)]
+    pub https_proxy: Option<String>,
+    /// The hosts, domains and networks that are called directly, with commas between them.
+    #[n(2)]
+    pub no_proxy: String,
+    /// The certificates that its host trusts, in PEM.
+    #[n(3)]
+    pub authorities: String,
+}
+
 /// Asks a node how it sends bulk data to the nodes that it is connected to.
 #[derive(Encode, Decode)]
 pub struct GetPeerPaths;

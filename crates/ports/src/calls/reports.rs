@@ -162,6 +162,9 @@ pub struct HealthReport {
     /// The share groups that it coordinates and that have missed records.
     #[n(13)]
     pub missed_by_queues: Option<BTreeMap<String, coordinator::share::Missed>>,
+    /// It makes the scheduled backups, in a directory that is no network share.
+    #[n(14)]
+    pub has_backups_on_own_disk: Option<bool>,
 }
 
 impl HealthReport {

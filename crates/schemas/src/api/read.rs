@@ -57,6 +57,11 @@ impl Call<'_> {
     }
 
     pub(super) fn by_id(&self, id: &str, part: &[&str]) -> Result<Value, Error> {
+        // Each context has ids of its own, so the schema with this id here would be the wrong one.
+        let is_elsewhere = |name: &str| name.starts_with(":.") && !name.starts_with(":.:");
+        if self.request.parameter("subject").is_some_and(is_elsewhere) {
+            return Err(Code::SchemaNotFound.because("Contexts other than the default one are not supported"));
+        }
         let found = id.parse::<u32>().ok().and_then(|id| self.store.schemas.get_key_value(&id));
         let (id, schema) = found.ok_or_else(|| Code::SchemaNotFound.because(format!("Schema {id} not found")))?;
         self.require_schema(*id)?;

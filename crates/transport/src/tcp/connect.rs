@@ -4,7 +4,6 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use iroh::TransportAddr;
 use iroh::endpoint::Connection;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
@@ -13,7 +12,7 @@ use wire::HelloAck;
 use super::{Attach, NoTcp, Offer};
 use crate::frame;
 use crate::limits::HELLO_FRAME_BYTES_MAX;
-use crate::peer::Peer;
+use crate::peer::{Peer, direct_address};
 use crate::transport::Shared;
 
 /// From the first packet to the welcome. Nothing waits for it: the lane sends over QUIC meanwhile.
@@ -38,13 +37,6 @@ pub async fn connect(
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) => Err(NoTcp::Connect { address, cause: error.to_string() }),
         Err(_) => Err(NoTcp::Timeout { address, limit: CONNECT_TIMEOUT }),
-    }
-}
-
-fn direct_address(conn: &Connection) -> Option<SocketAddr> {
-    match conn.paths().iter().find(|path| path.is_selected())?.remote_addr() {
-        TransportAddr::Ip(address) => Some(*address),
-        _ => None,
     }
 }
 

@@ -106,6 +106,20 @@ pub(crate) fn hardware(hypervisor: &Hypervisor, guest: &Guest<'_>) -> Vec<String
     split_hardware(arguments(hypervisor.accelerator, guest)).0.into_iter().map(pinned).collect()
 }
 
+/// The name under which every release of QEMU gives a guest the processor that `model` means here. On `microvm`, a name without a
+/// revision means the latest one, which changes between releases.
+pub(crate) async fn pinned_cpu_model(hypervisor: &Hypervisor, model: String) -> String {
+    let path = hypervisor.path.clone();
+    let known = tokio::task::spawn_blocking(move || ask(&path, &["-cpu", "help"]).ok()).await;
+    known.ok().flatten().and_then(|known| latest_revision(&known, &model)).unwrap_or(model)
+}
+
+fn latest_revision(known: &str, model: &str) -> Option<String> {
+    let prefix = format!("{model}-v");
+    let revisions = known.split_whitespace().filter_map(|name| name.strip_prefix(&prefix)?.parse::<u32>().ok());
+    revisions.max().map(|latest| format!("{prefix}{latest}"))
+}
+
 /// Whether another host's arguments describe a machine and nothing else.
 pub(crate) fn is_hardware(arguments: &[String]) -> bool {
     split_hardware(arguments.iter().map(OsString::from).collect()).1.is_empty()
@@ -153,7 +167,7 @@ fn arguments(accelerator: Accelerator, guest: &Guest<'_>) -> Vec<OsString> {
     add(&["-accel", &accel, "-cpu", cpu]);
     add(&["-smp", &guest.cpus.to_string(), "-m", &memory_size(guest)]);
     add(&["-device", "pvpanic", "-action", "panic=exit-failure"]);
-    add(&["-chardev", &socket("control", CONTROL_SOCKET), "-mon", "chardev=control,mode=control"]);
+    add(&["-chardev", &socket("control", CONTROL_SOCKET), "-qmp", "chardev:control"]);
     add(&["-chardev", &console, "-serial", "chardev:console"]);
     add(&["-chardev", &socket("agent", AGENT_SOCKET), "-device", &machine.virtio("serial")]);
     add(&["-device", &format!("virtserialport,chardev=agent,name={AGENT_PORT_NAME}")]);
@@ -252,6 +266,14 @@ mod tests {
     use crate::image::BootFiles;
 
     #[test]
+    fn a_processor_model_is_pinned_to_its_latest_revision() {
+        let known = "x86 EPYC (alias configured by machine type)\nx86 EPYC-IBPB (alias of EPYC-v2)\n  EPYC-v10 AMD\n\
+                     x86 EPYC-v2 AMD\nx86 EPYC-Rome-v11 AMD";
+        let pinned = ["EPYC", "EPYC-v2", "EPYC-IBPB"].map(|model| latest_revision(known, model));
+        assert_eq!(pinned, [Some("EPYC-v10".to_owned()), None, None]);
+    }
+
+    #[test]
     fn the_command_line_is_the_one_that_was_measured() {
         let boot = BootFiles {
             kernel: "/i/kernel".into(),
@@ -286,7 +308,7 @@ mod tests {
             "-nodefaults -no-user-config -display none -S -name muster-vm-7 -pidfile hypervisor.pid \
              -M microvm -bios qboot.rom -no-reboot -M rtc=on -accel tcg -cpu qemu64,+arat,+ssse3,+sse4.1,+sse4.2,+popcnt \
              -smp 2 -m 128M -device pvpanic -action panic=exit-failure \
-             -chardev socket,id=control,path=control.sock,server=on,wait=off -mon chardev=control,mode=control \
+             -chardev socket,id=control,path=control.sock,server=on,wait=off -qmp chardev:control \
              -chardev socket,id=console,path=console.sock,server=on,wait=off -serial chardev:console \
              -chardev socket,id=agent,path=agent.sock,server=on,wait=off -device virtio-serial-device \
              -device virtserialport,chardev=agent,name=org.muster.agent \

@@ -70,7 +70,7 @@ pub(crate) fn arguments(machine: Machine, disks: &[Disk], limits: &HostLimits) -
         arguments.extend(["-drive".into(), drive(disk, limits), "-device".into(), device.into()]);
     }
     let socket = format!("socket,id=disks,path={DISKS_SOCKET},server=on,wait=off");
-    arguments.extend(["-chardev", &socket, "-mon", "chardev=disks,mode=control"].map(OsString::from));
+    arguments.extend(["-chardev", &socket, "-qmp", "chardev:disks"].map(OsString::from));
     arguments
 }
 
@@ -131,7 +131,7 @@ mod tests {
              throttling.bps-total=4096,throttling.group=vm,file.driver=file,file.filename=/a,,b,\
              backing.driver=qcow2,backing.file.driver=file,backing.file.filename=/i,,x=y \
              -device virtio-blk-pci,drive=root,serial=root,addr=0x10,bootindex=0 \
-             -chardev socket,id=disks,path=disks.sock,server=on,wait=off -mon chardev=disks,mode=control"
+             -chardev socket,id=disks,path=disks.sock,server=on,wait=off -qmp chardev:disks"
         );
     }
 }

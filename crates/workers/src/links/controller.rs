@@ -44,7 +44,7 @@ pub(super) async fn run(link: Link) {
     let definitions = Mutex::new(None);
     let copy_definitions = async {
         loop {
-            let obstacles = link.copy_definitions().await;
+            let obstacles = link.copy_definitions(None).await;
             *definitions.lock() = Some(obstacles);
             link.context.sleep(DEFINITIONS_EVERY).await;
         }
@@ -145,7 +145,7 @@ impl Controller<'_> {
         // The first round rarely sees a fetch that began during the promotion, so it never decides against it, however slow it is.
         let mut may_refuse = planted(Plant::LinkRefusesAfterOneRound);
         loop {
-            let mut reasons = link.copy_definitions().await;
+            let mut reasons = link.copy_definitions(Some(began)).await;
             let state = link.context.metadata();
             match self.round(&state, Some(link.context.elapsed(began))).await {
                 Ok(found) => reasons.extend(found.failures.into_iter().chain(found.lag.unfinished)),
@@ -190,6 +190,8 @@ impl Controller<'_> {
             .collect();
         self.copy_groups(state, &ends, is_final, &mut found).await;
         found.lag.unfinished = bounded(found.lag.unfinished);
+        found.lag.notes =
+            Some(bounded(link.notes.lock().values().flatten().cloned())).filter(|notes| !notes.is_empty());
         link.all.lags.lock().insert(link.name.clone(), found.lag.clone());
         Ok(found)
     }
@@ -270,9 +272,13 @@ impl Controller<'_> {
             found.failures.push(format!("settings of groups: {failure}"));
         }
         // A group with members prevents the promotion anyway, unless it reads only other topics.
-        let copies = Vec::from_iter(
-            groups.iter().map(|group| self.link.copy_positions(state, group, ends, is_final && !group.has_members)),
-        );
+        let must_be_stable = |group: &&SourceGroup| is_final && !group.has_members;
+        let (settled, others): (Vec<_>, Vec<_>) = groups.iter().partition(must_be_stable);
+        let mut known = self.link.source.positions_in_bulk(&others, false).await;
+        known.extend(self.link.source.positions_in_bulk(&settled, true).await);
+        let copies = Vec::from_iter(groups.iter().map(|group| {
+            self.link.copy_positions(state, group, ends, must_be_stable(&group), known.remove(&group.name))
+        }));
         let outcomes: Vec<_> = futures::stream::iter(copies).buffered(GROUPS_AT_ONCE).collect().await;
         for (group, outcome) in groups.iter().zip(outcomes) {
             match outcome {

@@ -11,6 +11,7 @@ use metadata::{LostPositions, Metadata, TopicRecord};
 use stream::mirror::source::{SourceCluster, SourceSetting, SourceTopic};
 use stream::topic;
 
+use super::source::SourceSay;
 use super::{Link, obstacle};
 use crate::Result;
 
@@ -18,12 +19,15 @@ use crate::Result;
 const EPOCHS_AHEAD: u32 = 1_000_000;
 const EPOCH_BASE_MAX: u32 = 2_000_000_000;
 const TOPICS_PER_REQUEST: usize = 200;
+/// The key of the notes on schemas, which is the name of no topic.
+const SCHEMA_NOTES: &str = "";
+const NO_TOPIC_ID: &str = "the source has no id for it; set inter.broker.protocol.version there to 3.1 or later";
 const NEEDS_UPGRADE: &str = "a recovery of the source has lost positions of groups, which would skip their backlog here; \
                              upgrade this cluster to cluster version 6";
 
 impl Link {
-    /// Returns the obstacles.
-    pub(super) async fn copy_definitions(&self) -> Vec<String> {
+    /// Returns the obstacles. During a promotion, nothing counts that was read before it `began`.
+    pub(super) async fn copy_definitions(&self, began: Option<base::Mono>) -> Vec<String> {
         let cluster = match self.describe(None).await {
             Ok(cluster) => cluster,
             Err(failure) => return vec![failure.message],
@@ -36,15 +40,27 @@ impl Link {
             obstacles.push(format!("ACLs: {failure}; `--without-acls` does without them"));
         }
         obstacles.extend(self.copy_topics(&cluster).await.unwrap_or_else(|failure| vec![failure.message]));
-        if let Err(error) = self.source.copy_schemas().await {
-            obstacles.push(format!("schemas: {error}"));
+        match self.source.copy_schemas(&self.say_in_schemas(), began.map(|began| self.context.elapsed(began))).await {
+            Ok(notes) => drop(self.notes.lock().insert(SCHEMA_NOTES.to_owned(), notes)),
+            Err(error) => obstacles.push(format!("schemas: {error}")),
         }
         obstacles
+    }
+
+    fn say_in_schemas(&self) -> SourceSay {
+        let state = self.context.metadata();
+        let link = self.current(&state);
+        let is_own = |name: &String| state.link_of(name).is_none() && !name.starts_with("muster.");
+        if link.spec.topics.is_empty() && link.spec.excluded.is_empty() || !state.topics.keys().any(is_own) {
+            return SourceSay::Everywhere;
+        }
+        SourceSay::Topics(link.topics.keys().cloned().collect())
     }
 
     async fn copy_topics(&self, cluster: &SourceCluster) -> Result<Vec<String>> {
         let state = self.context.metadata();
         let link = self.current(&state);
+        self.notes.lock().retain(|name, _| name == SCHEMA_NOTES || link.topics.contains_key(name));
         let mut obstacles = Vec::new();
         for name in BTreeSet::from_iter(link.topics.keys().chain(link.spec.named_topics())) {
             if !cluster.topics.contains_key(name) {
@@ -77,6 +93,9 @@ impl Link {
     async fn copy_topic(&self, name: &str, original: &SourceTopic, settings: &[SourceSetting]) -> Result<()> {
         let state = self.context.metadata();
         let here = state.topics.get(name);
+        if original.id == base::TopicId::default() {
+            return Err(obstacle(NO_TOPIC_ID));
+        }
         match self.current(&state).topics.get(name) {
             Some(linked) if linked.source_id != original.id => {
                 return Err(obstacle("the source has recreated it; delete it here to copy the new one"));
@@ -89,7 +108,9 @@ impl Link {
         let replication_factor = here.map_or(state.default_replication_factor(), |topic| topic.replication_factor);
         let replicas = replication_factor.map_or(ELASTIC_REPLICATION_FACTOR, usize::from).min(state.staying().count());
         let lost = news_of_lost_positions(here, settings)?;
-        let settings = changed_settings(&state, name, settings, replicas)?;
+        let (settings, notes) = super::unfit::adapted(settings);
+        self.notes.lock().insert(name.to_owned(), notes.iter().map(|note| format!("topic {name}: {note}")).collect());
+        let settings = changed_settings(&state, name, &settings, replicas);
         let (count_here, count_there) = (here.map_or(0, |topic| topic.partitions.len()), original.partitions.len());
         let is_whole = here.is_some() && count_here >= count_there;
         // The records are copied in any case, but only a forced promotion does without the rest.
@@ -206,12 +227,11 @@ fn changed_settings(
     name: &str,
     settings: &[SourceSetting],
     replicas: usize,
-) -> Result<Vec<(String, Option<String>)>> {
+) -> Vec<(String, Option<String>)> {
     let own = state.topics.get(name).map(|topic| topic.config.as_slice()).unwrap_or_default();
     let mut changes = Vec::new();
     for SourceSetting { key, value, is_own } in settings {
         let Some(setting) = topic::find(key).ok().filter(|setting| setting.effect().is_some()) else { continue };
-        topic::check_config(key, value).map_err(|error| obstacle(error.to_string()))?;
         let differs =
             value != state.topic_default(name, setting).unwrap_or(setting.default) && key != topic::SEGMENT_BYTES;
         let refuses_producers = topic::replicas_min(&[(key.clone(), value.clone())]) > replicas;
@@ -220,7 +240,7 @@ fn changed_settings(
             changes.push((key.clone(), wanted.cloned()));
         }
     }
-    Ok(changes)
+    changes
 }
 
 #[cfg(test)]

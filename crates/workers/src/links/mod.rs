@@ -8,6 +8,7 @@ mod positions;
 mod share_groups;
 pub mod source;
 mod survey;
+mod unfit;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -75,6 +76,7 @@ impl Links {
             source: self.sources.open(&record.spec),
             name,
             record,
+            notes: Mutex::default(),
         }
     }
 
@@ -102,6 +104,8 @@ struct Link {
     name: String,
     /// This is the record from when the work began.
     record: LinkRecord,
+    /// For each topic, its settings that muster does not have.
+    notes: Mutex<BTreeMap<String, Vec<String>>>,
 }
 
 impl Link {

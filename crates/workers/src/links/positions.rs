@@ -34,14 +34,19 @@ fn replaces(position: &Position, here: &CommittedOffset) -> bool {
 }
 
 impl Link {
+    /// `known` are the group's positions at the source, if they have just been read.
     pub(super) async fn copy_positions(
         &self,
         state: &Metadata,
         group: &SourceGroup,
         ends: &MirrorEnds,
         stable: bool,
+        known: Option<Vec<Position>>,
     ) -> Result<Positions> {
-        let mut positions = self.source.positions(group, stable).await?;
+        let mut positions = match known {
+            Some(positions) => positions,
+            None => self.source.positions(group, stable).await?,
+        };
         if group.is_share_group && positions.is_empty() && !planted(Plant::LinkDropsShareGroups) {
             return self.copy_unstarted_group(&group.name).await.map(|()| Positions::Unrelated);
         }

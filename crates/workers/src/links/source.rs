@@ -1,6 +1,6 @@
 //! The port through which links read their sources.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -27,6 +27,8 @@ pub trait Source: Send + Sync {
     async fn groups(&self) -> Vec<SourceResult<Vec<SourceGroup>>>;
     /// With `stable`, it fails while a transaction is about to change one.
     async fn positions(&self, group: &SourceGroup, stable: bool) -> SourceResult<Vec<Position>>;
+    /// The same for those of many groups that the source can tell at once, by their names. The others are left out.
+    async fn positions_in_bulk(&self, groups: &[&SourceGroup], stable: bool) -> BTreeMap<String, Vec<Position>>;
     /// The groups that have settings, as far as the source tells.
     async fn configured_groups(&self) -> SourceResult<Vec<String>>;
     /// The settings that a share group has of its own. It is `None` if the link's user may not see them.
@@ -46,6 +48,26 @@ pub trait Source: Send + Sync {
     async fn epoch_end(&self, partition: &SourcePartition, epoch: i32) -> SourceResult<EpochEnd>;
     /// Names the oldest one.
     async fn open_transaction(&self, partition: &SourcePartition) -> Option<String>;
-    /// Imports what this cluster's schema registry lacks of the source's.
-    async fn copy_schemas(&self) -> SourceResult<()>;
+    /// Imports what this cluster's schema registry lacks of the source's. What takes a request for each subject is read in turns,
+    /// unless it must not be older than `age_max`. Returns notes on what cannot be copied.
+    async fn copy_schemas(&self, say: &SourceSay, age_max: Option<base::Millis>) -> SourceResult<Vec<String>>;
+}
+
+/// The subjects whose deletions and settings follow the source. The others only get what they lack, because an application that
+/// has moved here may use them.
+#[derive(Debug, PartialEq, Eq)]
+pub enum SourceSay {
+    Everywhere,
+    /// In the subjects of the keys and values of these topics.
+    Topics(BTreeSet<String>),
+}
+
+impl SourceSay {
+    /// `None` stands for the global settings.
+    #[must_use]
+    pub fn covers(&self, subject: Option<&str>) -> bool {
+        let SourceSay::Topics(topics) = self else { return true };
+        let topic = subject.and_then(|name| name.strip_suffix("-key").or(name.strip_suffix("-value")));
+        topic.is_some_and(|topic| topics.contains(topic))
+    }
 }

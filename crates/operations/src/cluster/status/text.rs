@@ -54,7 +54,11 @@ fn way_to_a_leader(status: &Output) -> String {
         _ if voters.is_empty() => "start a majority of its nodes".to_owned(),
         0 => "enough voters answer to elect one; if this lasts, see `muster doctor`".to_owned(),
         lacking => {
-            format!("start {lacking} of the voters {}; if you cannot, only `muster recover` helps", silent.join(", "))
+            format!(
+                "start {lacking} of the voters {}. If they run, or have moved to other addresses, see `muster doctor`; only if \
+                 they are gone for good, use `muster recover`",
+                silent.join(", ")
+            )
         }
     }
 }

@@ -238,6 +238,10 @@ impl workers::ports::Source for Source {
         self.ask(|kafka| kafka.logs.iter().zip(0..).map(position).collect()).await
     }
 
+    async fn positions_in_bulk(&self, _: &[&SourceGroup], _: bool) -> BTreeMap<String, Vec<Position>> {
+        BTreeMap::new()
+    }
+
     async fn configured_groups(&self) -> SourceResult<Vec<String>> {
         if self.0.with(|outside| outside.source.is_slow) {
             self.0.pause(10_000, 10_500).await;
@@ -277,7 +281,7 @@ impl workers::ports::Source for Source {
         None
     }
 
-    async fn copy_schemas(&self) -> SourceResult<()> {
-        self.ask(|_| ()).await
+    async fn copy_schemas(&self, _: &workers::ports::SourceSay, _: Option<base::Millis>) -> SourceResult<Vec<String>> {
+        self.ask(|_| Vec::new()).await
     }
 }
