@@ -82,7 +82,8 @@ pub struct Kafka {
 }
 
 impl Kafka {
-    /// Starts `nodes` brokers for a benchmark, and waits until a topic can be created. `more` overrides the usual settings.
+    /// Starts `nodes` brokers for a benchmark, and waits until a topic can be created. `more` overrides the usual settings, and
+    /// `more.KEY` in it extends a list.
     ///
     /// # Errors
     /// If the nodes do not take topics.
@@ -129,6 +130,11 @@ impl Kafka {
                 ("transaction.state.log.num.partitions", "3".to_owned()),
             ];
             let file = kafka.settings_file(at);
+            let extended = |(key, value): &(&'static str, String)| {
+                let further = more.iter().filter(|(other, _)| other.strip_prefix("more.") == Some(key));
+                (*key, further.fold(value.clone(), |list, (_, item)| format!("{list},{item}")))
+            };
+            let settings = settings.each_ref().map(extended);
             let lines: Vec<_> = settings.iter().chain(more).map(|(key, value)| format!("{key}={value}\n")).collect();
             std::fs::write(&file, lines.concat())?;
             let mut format = java.light_command("kafka.tools.StorageTool");

@@ -32,6 +32,7 @@ mod scratch;
 pub mod seaweedfs;
 mod shell;
 mod small_disk;
+pub mod squid;
 pub mod tiers;
 mod trickle;
 mod usage;

@@ -16,6 +16,11 @@ use serde_json::json;
 use crate::{Process, Shell, free_port, tcp_is_closed, wait_until};
 
 pub fn serve(shell: &Shell, port: u16) -> anyhow::Result<Process> {
+    serve_with(shell, port, "")
+}
+
+/// `more` are further flags.
+pub fn serve_with(shell: &Shell, port: u16, more: &str) -> anyhow::Result<Process> {
     let weed = crate::target_directory()?.join("seaweedfs/bin/weed");
     ensure!(weed.exists(), "{} is missing: run `scripts/setup --s3`", weed.display());
     let key = json!({ "accessKey": "MADEUPID", "secretKey": "madeupsecret" });
@@ -35,7 +40,7 @@ pub fn serve(shell: &Shell, port: u16) -> anyhow::Result<Process> {
          exec {} server -dir=weed -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false -master.volumeSizeLimitMB=64 \
          -volume.max=400 -volume.minFreeSpace=0 -filer.localSocket=filer.sock -s3 -s3.localSocket=s3.sock \
          -s3.config=users.json -s3.iam.config=roles.json -s3.domainName=s3.localhost -s3.port.iceberg=0 \
-         -s3.port={port} -s3.port.grpc={}",
+         -s3.port={port} -s3.port.grpc={} {more}",
         weed.display(),
         free_port()?
     );

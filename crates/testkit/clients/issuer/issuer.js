@@ -2,14 +2,14 @@
 //
 // Any password is right. The user `ann.ops.dev` has the address ann@example.org and the groups `ops` and `dev`. The client
 // `service` gets tokens with the group `shop`. Each start has new keys. For tests of refusals, `POST /test/sign` returns a
-// token with any `header` and `claims`.
+// token with any `header` and `claims`. ISSUER_HOST gives it a name.
 const crypto = require("crypto");
 const fs = require("fs");
 const jose = require("jose");
 const { Provider } = require("oidc-provider");
 
 const [port, redirectUris, certificate, key] = process.argv.slice(2);
-const issuer = `${certificate ? "https" : "http"}://127.0.0.1:${port}`;
+const issuer = `${certificate ? "https" : "http"}://${process.env.ISSUER_HOST ?? "127.0.0.1"}:${port}`;
 const rsa = crypto.generateKeyPairSync("rsa", { modulusLength: 2048 });
 const ec = crypto.generateKeyPairSync("ec", { namedCurve: "P-256" });
 const kid = (pair) => `${pair.publicKey.asymmetricKeyType}-${process.pid}`;

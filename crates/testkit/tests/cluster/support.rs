@@ -232,3 +232,11 @@ pub fn wait_home(kcat: &Kcat, topics: &[&str]) -> anyhow::Result<()> {
         Ok(())
     })
 }
+
+/// Runs a scenario with its own network, processes and mounts.
+pub fn isolated(name: &str, body: impl FnOnce(&testkit::Folder) -> anyhow::Result<()>) -> anyhow::Result<()> {
+    if !testkit::rerun_in_own_network()? {
+        testkit::Folder::scenario(name, body);
+    }
+    Ok(())
+}

@@ -102,7 +102,8 @@ fn an_app_with_a_volume_is_updated_and_restored() {
         ))?;
         let program = "echo $V >>/srv/index.html; socat UDP-RECVFROM:7,fork PIPE & sleep 1; exec httpd -f -h /srv";
         shell.run("muster volume create data --size 32M")?;
-        shell.run(&format!("muster app deploy db --image box -v data:/srv -p {address}:80 -p {address}:7/udp -e V=a --wait -- sh -c '{program}'"))?;
+        let ipv6 = format!("[::1]:{}", free_port()?);
+        shell.run(&format!("muster app deploy db --image box -v data:/srv -p {address}:80 -p {address}:7/udp -p '{ipv6}:80' -p '{ipv6}:7/udp' -e V=a --wait -- sh -c '{program}'"))?;
         shell.fails("muster app scale db 2", "only one replica")?;
         shell.run("muster app deploy db -e V=b --wait")?;
 
@@ -112,6 +113,10 @@ fn an_app_with_a_volume_is_updated_and_restored() {
         let mut echo = [0; 4];
         socket.recv(&mut echo)?;
         ensure!(&echo == b"ping");
+        shell.says(
+            &format!("echo ping | socat -t3 - 'UDP6:{ipv6}'; curl -fsS --noproxy '*' 'http://{ipv6}'"),
+            "ping\na\nb",
+        )?;
         shell.says("muster run -n box -- sh -c 'echo pong | socat -t3 - UDP:db:7'", "pong")?;
 
         shell.run("muster app scale db 0 --wait; muster image delete box")?;

@@ -74,6 +74,32 @@ fn builds_use_their_own_cache_and_keep_secrets() -> Result<()> {
     })
 }
 
+/// The same images with a self-signed certificate, under a name that only the proxy knows.
+const HIDDEN_REGISTRY: &str = r#"
+    sed 's/5000"}/5002", tls: {certificate: web.pem, key: web.key}}/' registry.yaml >hidden.yaml
+    exec docker-registry serve hidden.yaml"#;
+
+#[test]
+#[ignore = "part of the vms suite, needs root"]
+fn a_build_has_the_nodes_proxy_and_authorities() -> Result<()> {
+    isolated("proxied-build", |folder| {
+        let mut cluster = Cluster::prepare(folder, 1)?;
+        let shell = Shell::new(folder, &cluster.nodes[0]);
+        shell.run("openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=web -addext subjectAltName=DNS:registry.test -keyout web.key -out web.pem")?;
+        cluster.nodes[0]
+            .environment
+            .push(("SSL_CERT_FILE".into(), folder.path().join("web.pem").display().to_string()));
+        cluster.nodes[0].arguments.push("--proxy=http://ann:open-sesame@192.0.2.1:3128".into());
+        cluster.form()?;
+        let (_registry, shell) = builds::prepare(&shell)?;
+        let _hidden = shell.start("hidden", HIDDEN_REGISTRY)?;
+        let _proxy = testkit::squid::serve(&shell, "192.0.2.1:3128", "192.0.2.1 registry.test")?;
+        shell.run("mkdir app; printf 'FROM registry.test:5002/library/busybox\\nRUN echo step: $https_proxy\\n' >app/Dockerfile")?;
+        shell.says("muster image build app app", "step: http://(hidden)@192.0.2.1:3128")?;
+        shell.run("! muster image inspect app -o json | grep open-sesame").map(drop)
+    })
+}
+
 #[test]
 #[ignore = "part of the vms suite"]
 fn a_build_that_goes_wrong_leaves_nothing() -> Result<()> {

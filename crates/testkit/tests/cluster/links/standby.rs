@@ -63,6 +63,38 @@ fn a_promoted_copy_has_the_same_offsets_positions_and_schemas() {
 
 #[test]
 #[ignore = "part of the long suite"]
+fn the_source_has_no_say_in_the_schemas_of_an_application_that_has_moved() {
+    Folder::scenario("link-moved-schemas", |folder| {
+        let (old, new) = (source(folder)?, Cluster::start(folder, 1)?);
+        let shell = shell(folder, old.kafka, &new.nodes[0])?.with(&format!(
+            r#"there={}; here=$MUSTER_API
+            ask() {{ curl -fsS -X $2 $1/schema-registry/$3 -H content-type:application/json ${{4:+-d "$4"}}; }}"#,
+            old.api
+        ));
+        shell.run(
+            r#"ask $there PUT config/a-value '{"compatibility": "NONE", "normalize": true}'
+            for name in a b; do
+                client $OLD create $name 1; ask $there POST subjects/$name-value/versions '{"schema": "\"int\""}'
+                muster link create $name --from $OLD --topic $name --registry http://$there/schema-registry
+            done"#,
+        )?;
+        shell.soon_says("ask $here GET config/a-value", r#""normalize":true"#)?;
+        shell.soon_says("muster link promote a", "is promoted")?;
+        shell.run(
+            r#"for path in config config/a-value; do ask $here PUT $path '{"compatibility": "FULL"}'; done
+            ask $there DELETE subjects/a-value; ask $there PUT config/b-value '{"compatibility": "FORWARD"}'
+            ask $here DELETE subjects/b-value; muster link promote b"#,
+        )?;
+        shell.says("ask $here GET subjects", r#"["a-value","b-value"]"#)?;
+        shell.says(
+            "for of in '' /a-value /b-value; do ask $here GET config$of; done | grep -oE 'FULL|FORWARD' | xargs",
+            "FULL FULL FORWARD",
+        )
+    });
+}
+
+#[test]
+#[ignore = "part of the long suite"]
 fn a_forced_promotion_keeps_a_new_queue_and_spares_the_ids_of_schemas() {
     Folder::scenario("link-forced", |folder| {
         let mut old = source(folder)?;

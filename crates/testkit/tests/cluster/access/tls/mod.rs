@@ -7,20 +7,12 @@ mod removal;
 mod socket;
 
 use anyhow::ensure;
-use testkit::{Folder, Process, Shell, rerun_in_own_network, wait_until};
+use testkit::{Process, Shell, wait_until};
 
-use crate::support::PATIENCE;
+use crate::support::{PATIENCE, isolated};
 
 fn is_long() -> bool {
     std::env::var_os("TEST_LONG").is_some()
-}
-
-/// Runs a scenario with its own network, processes and mounts.
-fn isolated(name: &str, body: impl FnOnce(&Folder) -> anyhow::Result<()>) -> anyhow::Result<()> {
-    if !rerun_in_own_network()? {
-        Folder::scenario(name, body);
-    }
-    Ok(())
 }
 
 /// A script that runs on, once it has said `expect`.
