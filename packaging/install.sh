@@ -32,6 +32,7 @@ install_files() {
         put "files/$file" "$MUSTER_PREFIX/$file"
     done >$list.new
     put files/share/muster/needrestart.conf /etc/needrestart/conf.d/muster.conf >>$list.new
+    put files/share/muster/ufw.profile /etc/ufw/applications.d/muster >>$list.new
     [ ! -e $list ] || grep -vxFf $list.new $list | xargs rm -f
     mv $list.new $list
     hooks/postinst configure

@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2154
-# The hosts node1 to node3 at 10.0.0.1 to 10.0.0.3, and how the steps talk to them.
+# The hosts node1, node2 and so on at 10.0.0.1, 10.0.0.2 and so on, and how the steps talk to them.
 
 PATIENCE=180
 
@@ -7,8 +7,8 @@ fail() {
     trap - ERR
     {
         tail -n 20 log
-        for host in 1 2 3; do
-            on $host journalctl --no-pager -n 15 -u muster -u muster-upgrade || tail "console$host"
+        for host in $(running_hosts); do
+            on "$host" journalctl --no-pager -n 15 -u muster -u muster-upgrade || tail "console$host"
         done
         echo "FAILED: $*"
     } >&2
@@ -32,6 +32,11 @@ on() {
     timeout $PATIENCE nsenter --target "$init" --all env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin HOME=/root \
         DEBIAN_FRONTEND=noninteractive bash -ec "cd /opt; ${*:2}" </dev/null 2>&1
 }
+
+# as_user HOST SCRIPT...: the same as a user who may use sudo, in her home directory.
+as_user() { on "$1" "runuser -l ann -c $(printf %q "set -e; ${*:2}")"; }
+
+running_hosts() { find . -maxdepth 1 -name 'nspawn*' -printf '%f\n' | sed s/nspawn// | sort; }
 
 # says HOST SCRIPT TEXT
 says() {
@@ -57,16 +62,17 @@ everywhere() {
 blocks() {
     awk '/^<!-- test: skip ./ { skip = 1 }
         /^```$/ { if (inside) print ":"; inside = skip = 0 }
-        inside { sub(/ +# .*/, ""); printf "%s; ", $0 }
-        /^```sh$/ { inside = !skip }' "$pages"/{install,networking,upgrading}.md \
+        inside { sub(/ +# .*/, ""); end = sub(/\\$/, "") ? "" : "; "; printf "%s%s", $0, end }
+        /^```sh$/ { inside = !skip }' "$pages"/{install,hosts,networking,other-servers,upgrading}.md \
         <(sed -n '/^<!-- test: skip make test WHAT=packages/,/^```$/p' "$pages/backup-and-recovery.md" | grep -v '^<!--')
 }
 
-# manual HOST TEXT: runs the block that contains TEXT.
+# manual HOST TEXT: runs the block that contains TEXT, as the user. Whoever asks for a password gets it.
 manual() {
     local block
     block=$(blocks | grep -F -- "$2" | tee -a followed)
-    on "$1" "${block//muster1_.../${token:-}}"
+    block=${block//muster1_.../${token:-}}
+    as_user "$1" "{ ${block//sha256:.../${fingerprint:-}}; } <<<'${password:-}'"
 }
 
 boot() {
@@ -85,33 +91,67 @@ power_off() {
     kill "$(cat "nspawn$1")"
     eventually test ! -d "/proc/$(cat "nspawn$1")"
     find "/sys/fs/cgroup/node$1" -depth -type d -delete
+    rm "nspawn$1"
 }
 
-create_hosts() {
-    mount -t tmpfs tmpfs "$WORK"
+create_network() {
     mount -t tmpfs tmpfs /run
     mount -t sysfs sysfs /sys
     mount -t cgroup2 cgroup2 /sys/fs/cgroup
+    mount -t tmpfs tmpfs "$WORK"
     cd "$WORK" || exit
     touch log
-    cp -r "$system/srv/archive" archive
-    (cd archive && dpkg-scanpackages . >Packages 2>/dev/null)
+    cp -R "$system/srv/archive" archive
+    ip link set lo up
     ip link add lan up type bridge
     ip address add 10.0.0.254/24 dev lan
-    for host in 1 2 3; do
-        ip netns add node$host
-        ip link add port$host up master lan type veth peer name eth0 netns node$host
-        printf 'address add 10.0.0.%s/24 dev eth0\nlink set eth0 up\nlink set lo up\n' $host | ip -n node$host -batch -
-        mkdir {node,changes,scratch}$host
-        mount -t overlay overlay -o "lowerdir=$system,upperdir=changes$host,workdir=scratch$host" node$host
-        echo node$host >node$host/etc/hostname
-        echo '127.0.0.1 localhost' >node$host/etc/hosts
-        : >node$host/etc/resolv.conf
-        echo 'deb [trusted=yes] copy:/srv/archive ./' >node$host/etc/apt/sources.list
-        echo 'APT::Get::Assume-Yes "true";' >node$host/etc/apt/apt.conf.d/yes
-        boot $host
-        on $host 'ln -s /srv/packages/* .; apt-get update' >>log
-    done
+}
+
+# readdress HOST NUMBER
+readdress() {
+    printf 'address flush dev eth0\naddress add 10.0.0.%s/24 dev eth0\nroute add default via 10.0.0.254\n' "$2" | ip -n "node$1" -batch -
+}
+
+# assemble HOST [DISK]: a machine that is not booted yet. DISK has its differences from the clean system.
+assemble() {
+    ip netns add "node$1"
+    ip link add "port$1" up master lan type veth peer name eth0 netns "node$1"
+    printf 'link set eth0 up\nlink set lo up\n' | ip -n "node$1" -batch -
+    readdress "$1" "$1"
+    mkdir {node,scratch}"$1"
+    if [ $# = 2 ]; then cp -a "$2" "changes$1"; else mkdir "changes$1"; fi
+    mount -t overlay overlay -o "lowerdir=$system,upperdir=changes$1,workdir=scratch$1" "node$1"
+    echo "node$1" >"node$1/etc/hostname"
+    # As the tools for images and clones leave it.
+    : >"node$1/etc/machine-id"
+    rm -f "node$1/var/lib/dbus/machine-id"
+}
+
+create_host() {
+    assemble "$1"
+    echo "127.0.0.1 localhost node$1" >"node$1/etc/hosts"
+    : >"node$1/etc/resolv.conf"
+    echo 'deb [trusted=yes] copy:/srv/archive ./' >"node$1/etc/apt/sources.list"
+    echo 'APT::Get::Assume-Yes "true";' >"node$1/etc/apt/apt.conf.d/yes"
+    echo 'ann ALL=NOPASSWD: ALL' >"node$1/etc/sudoers.d/ann"
+    boot "$1"
+    on "$1" 'useradd -m -s /bin/bash ann; ln -s /srv/packages/* .; ln -s /srv/packages/* ~ann; apt-get update' >>log
+}
+
+destroy_host() {
+    [ ! -e "nspawn$1" ] || power_off "$1"
+    umount "node$1"
+    ip link delete "port$1"
+    ip netns delete "node$1"
+    rm -r {node,scratch,changes}"$1"
+}
+
+# Three clean hosts, in place of all others.
+starts_afresh() {
+    for host in $(running_hosts); do destroy_host "$host"; done
+    rm -f archive/muster.deb
+    (cd archive && dpkg-scanpackages . >Packages 2>/dev/null)
+    everywhere create_host
 }
 
 # publish NUMBER [SED]: offers the package to apt as a later release, with this change to its unit.

@@ -45,7 +45,8 @@ joins_and_keeps_the_old_data() {
     local before revoked
     before=$(pid 2)
     refuses 2 "muster join $(on 1 muster token create | sed -n 1p)" 'listens on loopback only'
-    refuses 1 'muster service configure --peer-listen 10.0.0.9:7401' 'the old settings are back'
+    refuses 1 'muster service configure --peer-listen 10.0.0.9:7401' 'not an address of this host'
+    refuses 1 'muster service configure --kafka-listen 127.0.0.1:7400' 'the old settings are back'
     token=$(manual 1 'token create --uses 2' | tee -a log | grep '^muster1_')
     revoked=$(on 1 'muster token create -o json >token; muster token revoke $(jq .id token) >/dev/null; jq -r .token token')
     refuses 2 "muster join $revoked" 'refused the join'
@@ -137,11 +138,10 @@ follows_the_manual() {
     on 2 "nsenter -t $(pid 2) -m sh -c 'touch /srv/backups/a /var/backups/muster/a && ! touch /srv/a'"
     manual 2 'muster completion'
     manual 2 --kafka-advertise
+    manual 2 --proxy
+    says 2 'muster node outgoing' proxy.example.org:3128
     manual 3 'kcat -b'
     everywhere manual 'nft add'
-    on 3 'ip address add 10.0.0.13/24 dev eth0'
-    manual 3 --now
-    eventually says 1 'muster node list' 10.0.0.13:9092
     eventually says 1 'muster node peers' tcp
     manual 1 'cluster version'
     manual 1 'cluster hold'
@@ -230,7 +230,8 @@ removes_and_purges() {
 
 installs_the_tarball() {
     on 1 'userdel muster; ip link set eth0 down'
-    manual 1 'tar -xf'
+    manual 1 'sudo muster-*/install.sh'
+    on 1 'cp -a ~ann/muster-*/ .'
     on 1 'muster kv put note mine; muster-*/install.sh'
     eventually is_upgraded 1
     refuses 1 'apt-get install ./muster_*.deb' 'installed from the tarball'
