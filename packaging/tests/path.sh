@@ -4,7 +4,8 @@
 PATH_STEPS=(
     installs_behind_a_firewall forms_a_cluster logs_in_from_a_laptop serves_an_app_with_https backs_up_off_the_hosts
     joins_from_an_image refuses_a_clone_of_a_member leaves_a_removed_host_stopped follows_a_new_address finds_nodes_that_all_moved
-    keeps_a_wiped_host_from_forming_a_cluster takes_over_a_members_disk opens_nothing_in_a_closed_cluster upgrades_from_the_last_release
+    keeps_a_wiped_host_from_forming_a_cluster takes_over_a_members_disk joins_a_recovered_cluster opens_nothing_in_a_closed_cluster
+    opens_nothing_when_a_join_fails forms_no_cluster_from_a_restored_file upgrades_from_the_last_release
 )
 
 laptop_says() { says 4 "runuser -l ann -c $(printf %q "$1")" "$2"; }
@@ -252,13 +253,47 @@ takes_over_a_members_disk() {
     has_all_orders
 }
 
+# The hosts that were thought to be lost come back, and still form the old cluster.
+joins_a_recovered_cluster() {
+    everywhere on 'systemctl stop muster'
+    on 2 muster recover --data-dir /var/lib/muster --yes
+    everywhere on 'systemctl start muster'
+    eventually on 2 muster service status
+    for host in 1 3; do
+        token=$(on 2 muster token create | sed -n 1p)
+        refuses $host "muster join $token" 'was recovered without this node'
+        on $host "muster join --set-aside $token"
+    done
+    eventually is_sound
+    has_all_orders
+}
+
 opens_nothing_in_a_closed_cluster() {
     starts_afresh
     everywhere manual 'apt install ./muster_'
     on 1 muster service configure --peer-listen 10.0.0.1:7401
-    on 2 muster init
+    on 2 'muster cluster configure --config log.retention.ms=-1; muster init; cp /etc/muster/node.toml .'
+    says 2 'muster export' log.retention.ms
     on 2 "muster join --set-aside $(on 1 muster token create | sed -n 1p)"
     says 2 'ss -Hltn sport 9092' 127.0.0.1:9092
+}
+
+opens_nothing_when_a_join_fails() {
+    on 1 muster service configure --kafka-listen 10.0.0.1:9092
+    on 3 'muster topic create private; mkdir /var/lib/muster/stuck'
+    token=$(on 1 muster token create | sed -n 1p)
+    refuses 3 "muster join --set-aside $token" 'this host keeps its node'
+    eventually says 3 'muster topic list' private
+    says 3 'ss -Hltn sport 9092' 127.0.0.1:9092
+    on 3 "rmdir /var/lib/muster/stuck; muster join --set-aside $token"
+    same "the members" "$(on 1 'muster node list -o json | jq -r .nodes[].name | xargs')" "node1 node2 node3"
+}
+
+forms_no_cluster_from_a_restored_file() {
+    on 2 'apt-get purge muster; install -D -m 644 node.toml /etc/muster/node.toml; apt-get install ./muster_*.deb'
+    says 2 'journalctl -u muster -p err' 'belongs to no cluster yet'
+    on 2 'test ! -e /var/lib/muster/cluster'
+    on 2 "muster join $(on 1 muster token create | sed -n 1p)"
 }
 
 # The package of 0.4.0 is put together from its binary, and its files in the history.

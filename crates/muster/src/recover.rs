@@ -75,7 +75,7 @@ fn tell_of(done: &Recovered, report: &Report, data_dir: &Path, format: Format) -
             .for_each(|(volume, path)| text.push_str(&format!("  {volume}: {}\n", path.display())));
     }
     text.push_str(&format!(
-        "\nNext:\n  Start this node as before: {} up --data-dir {} ...\n  \
+        "\nNext:\n  Start this node as before: {} up --data-dir {} ..., or with the package: sudo systemctl start muster\n  \
          Do not recover another survivor: it would become a second cluster with the same id\n  \
          Delete the data directories of all other nodes and let them join with new tokens\n  \
          Start the VMs that ran on other nodes once they are certain to be gone there: muster vm start NAME\n  \

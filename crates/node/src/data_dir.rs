@@ -5,6 +5,7 @@
 //! DIR/identity.key  the node's Ed25519 key
 //! DIR/cluster       which cluster, which node, how it came to be (replaced atomically)
 //! DIR/reserve       space kept free for the record, so that it can be written on a full disk
+//! DIR/used          somebody has used the service's node; see [`crate::standing`]
 //! DIR/node-ports    where the nodes listen, which is closed to guests
 //! DIR/journal/      write-ahead log and checkpoints; `STORE` in it identifies this data; see [`crate::journals`]
 //! DIR/journal-N/    the same after the N-th recovery from a lost majority; older ones are kept until somebody deletes them

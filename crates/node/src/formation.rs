@@ -126,6 +126,25 @@ fn misfit(dir: &Path, known: &ClusterRecord, token: &JoinToken) -> Option<String
     ))
 }
 
+/// How the node in a data directory relates to a token of its own cluster, if that is anything special.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Membership {
+    /// It has been admitted, and has not started yet.
+    Admitted,
+    /// The token's cluster was recovered without it.
+    LeftBehind,
+}
+
+/// A data directory that cannot be read counts as nothing special.
+#[must_use]
+pub fn membership(dir: &Path, token: &JoinToken) -> Option<Membership> {
+    let known = crate::data_dir::load_record(dir).ok().flatten().filter(|known| known.cluster == token.cluster)?;
+    match misfit(dir, &known, token) {
+        Some(_) => Some(Membership::LeftBehind),
+        None => (known.joined.is_some() && !known.formed).then_some(Membership::Admitted),
+    }
+}
+
 async fn join(token: &JoinToken, transport: &Transport, me: &Member) -> Result<ClusterRecord, NodeError> {
     let request = JoinRequest { cluster: token.cluster, token_id: token.id, secret: token.secret, member: me.clone() };
     let accepted = transport.join_patiently(&token.seeds, request).await?;

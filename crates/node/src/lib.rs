@@ -72,6 +72,7 @@ pub use config::*;
 pub use data_dir::lock_dir;
 pub use doctor::examine_host;
 pub use error::NodeError;
+pub use formation::{Membership, membership};
 pub use handle::NodeHandle;
 pub use host::anonymous_bytes;
 pub use interface::{OwnAddress, address_towards, default_address, follow_interface};

@@ -14,10 +14,11 @@ const FORMER: &str = "former-";
 /// The file that makes a directory a member's. It leaves first and arrives last, so no node starts on half of its data.
 const RECORD: &str = "cluster";
 
-/// Where the new member's files wait. A repeated attempt finds the same key there.
+/// Where the new member's files wait. A repeated attempt finds the same key there, unless it has another token: the member that the
+/// first one has admitted may be removed by then.
 #[must_use]
-pub fn staging_dir(dir: &Path, cluster: base::ClusterId) -> PathBuf {
-    dir.join(format!("{JOINING}{cluster}"))
+pub fn staging_dir(dir: &Path, cluster: base::ClusterId, token_id: u64) -> PathBuf {
+    dir.join(format!("{JOINING}{cluster}-{token_id}"))
 }
 
 /// Moves the stopped node's files into a new directory, which it returns, and those in `staging` into their place.
@@ -77,7 +78,7 @@ mod tests {
         let config = Config { kernel: Some(dir.join("vmlinux")), ..Config::embedded(dir) };
         fs::write(dir.join("vmlinux"), "kernel").unwrap();
         for (member, former) in [("a", None), ("b", Some("former-1")), ("c", Some("former-2"))] {
-            let staging = staging_dir(dir, base::ClusterId::default());
+            let staging = staging_dir(dir, base::ClusterId::default(), 1);
             fs::create_dir(&staging).unwrap();
             fs::write(staging.join(RECORD), member).unwrap();
             assert_eq!(set_aside(&config, Some(&staging)).unwrap(), former.map(|name| dir.join(name)));

@@ -47,6 +47,10 @@ pub(crate) fn init(args: &ArgMatches) -> anyhow::Result<()> {
         closed.set("kafka_listen", &[format!("{}:{port}", Ipv4Addr::LOCALHOST)])?;
         occupant::replace(&service, &closed, None)?;
     }
+    if settings.config()?.peers.is_empty() {
+        // A node whose file names a member forms no cluster. Without logins, that would be open at these ports.
+        settings.set("peers", &[peer.to_string()])?;
+    }
     restart::while_running(&service, || service.ready())?;
     let logins = service.call(&AccessEnable {})?;
     tell_password(&service, &logins)?;

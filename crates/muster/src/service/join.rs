@@ -1,10 +1,11 @@
 //! `muster join` on a host with the service. The running node is not touched until the cluster has admitted its successor.
 
 use std::net::SocketAddr;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use clap::ArgMatches;
-use node::{Config, OwnAddress, Standing};
+use node::{Config, Membership, OwnAddress, Standing};
 use operations::is_loopback;
 use operations::outputs::ClusterStatus;
 use rpc::human;
@@ -16,6 +17,8 @@ use super::settings::{FILE, Settings};
 use super::{Service, addresses, data, restart, unit};
 use crate::requests::AccessStatus;
 use crate::terminal;
+
+const NETWORK_WAIT: Duration = Duration::from_secs(60);
 
 /// Whether `muster join` is meant for the service, and not for a node in this process.
 pub(crate) fn takes_join(args: &ArgMatches) -> bool {
@@ -30,8 +33,21 @@ pub(crate) fn join(args: &ArgMatches) -> anyhow::Result<()> {
     );
     let (service, _lock, old) = (Service::new(args), Settings::lock()?, Settings::read()?);
     let before = old.config()?;
+    let (membership, set_aside) = (node::membership(&before.data_dir, &token), args.get_flag("set-aside"));
+    if membership == Some(Membership::Admitted) && !set_aside {
+        // An earlier `join` was interrupted.
+        unit::systemctl("enable")?;
+        restart::start(&service)?;
+        let status = restart::while_running(&service, || service.ready())?;
+        return announce(&service, &status, &node::follow_interface(before));
+    }
+    let is_left_behind = membership == Some(Membership::LeftBehind);
+    ensure!(
+        set_aside || !is_left_behind,
+        "the token's cluster was recovered without this node, which may have records that it lacks. {SET_ASIDE}"
+    );
     let occupant = Occupant::find(&service, &before)?;
-    if is_member(&service, &occupant, &token, args.get_flag("set-aside"))? {
+    if !is_left_behind && is_member(&service, &occupant, &token, set_aside)? {
         return service
             .tell("unchanged", "this node is already a member; `muster service configure` changes its settings");
     }
@@ -42,7 +58,10 @@ pub(crate) fn join(args: &ArgMatches) -> anyhow::Result<()> {
     };
     ensure!(before.join.is_none(), "{FILE} has a token of its own: remove its line `join`, and run this again");
 
-    let mut settings = addresses::with_own_address(&old, args, || address_towards(&token))?;
+    let mut settings = addresses::with_own_address(&old, args, || {
+        wait_for_network(&service, &token)?;
+        address_towards(&token)
+    })?;
     if node::standing(&before).is_ok_and(|standing| standing.is_clone()) {
         addresses::without_identity(&mut settings, args)?;
     }
@@ -53,7 +72,7 @@ pub(crate) fn join(args: &ArgMatches) -> anyhow::Result<()> {
         settings.set("peers", &seeds(&token))?;
     }
     service.tell("joining", &format!("joining as {} from {}", config.name, config.peer_listen))?;
-    let (dir, staging) = (&config.data_dir, node::staging_dir(&config.data_dir, token.cluster));
+    let (dir, staging) = (&config.data_dir, node::staging_dir(&config.data_dir, token.cluster, token.id));
     let mut applicant = Config { data_dir: staging.clone(), ..config.clone() };
     if std::net::UdpSocket::bind(config.peer_listen).is_err() {
         // The running node has the port.
@@ -136,6 +155,20 @@ fn is_copy_of_lone_node(status: &ClusterStatus, token: &JoinToken) -> bool {
             || seed.parse::<SocketAddr>().is_ok_and(|seed| node::is_own_address(seed.ip()))
     };
     status.nodes.len() == 1 && !seeds(token).iter().any(is_here)
+}
+
+/// cloud-init may run its commands before the host has an address.
+fn wait_for_network(service: &Service, token: &JoinToken) -> anyhow::Result<()> {
+    let (began, is_remote) = (Instant::now(), !seeds(token).iter().all(|seed| is_loopback(seed)));
+    while is_remote
+        && address_towards(token).is_err()
+        && node::default_address().is_none()
+        && began.elapsed() < NETWORK_WAIT
+    {
+        service.tell("waiting", "waiting for this host to get an address")?;
+        std::thread::sleep(Duration::from_secs(1));
+    }
+    Ok(())
 }
 
 fn address_towards(token: &JoinToken) -> anyhow::Result<OwnAddress> {

@@ -45,7 +45,8 @@ impl Occupant {
             Err(_) if service.client().is_ok() => Standing::Sound,
             Err(unreadable) => return Ok(Occupant::Stopped(unreadable.to_string())),
         };
-        let runs = unit::main_pid()?.is_some() && (node::obstacle(config).is_none() || service.client().is_ok());
+        let runs = unit::main_pid()?.is_some()
+            && (Config::is_member(&config.data_dir) && node::obstacle(config).is_none() || service.client().is_ok());
         Ok(match (&standing, standing.problem(&config.data_dir)) {
             (Standing::Lost(_) | Standing::EmptyClone(_) | Standing::Removed(_), _) => Occupant::Former(standing),
             (_, Some((problem, _))) => Occupant::Stopped(problem),
@@ -89,11 +90,20 @@ pub(super) fn replace(service: &Service, settings: &Settings, staging: Option<&P
     let config = settings.config()?;
     let dir = &config.data_dir;
     let standing = node::standing(&config);
+    let has_run = unit::main_pid()?.is_some();
     unit::stop_with_vms()?;
     data::end_vms(dir)?;
+    // The new settings may open ports, so the old node must never start with them.
+    let former = data::as_owner(dir, || Ok(node::set_aside(&config, None)?)).or_else(|error| {
+        if has_run {
+            unit::systemctl("start")?;
+        }
+        Err(error
+            .context("this host keeps its node; move or unmount what is in the way, and run the same command again"))
+    })?;
     settings.write()?;
-    let former = data::as_owner(dir, || Ok(node::set_aside(&config, staging)?))?;
     node::forget_former_node(&config)?;
+    data::as_owner(dir, || Ok(node::set_aside(&config, staging)?))?;
     if let Some(former) = former.as_deref().map(Path::display) {
         let text = match standing {
             Ok(Standing::Clone(original)) => {

@@ -78,7 +78,7 @@ pub(super) fn adopt(service: &Service) -> anyhow::Result<()> {
         "{dir} has no node to adopt: `sudo muster doctor` says what to do"
     );
     let runs = service.client().is_ok();
-    if runs && !node::standing(&config).is_ok_and(|standing| standing.is_clone()) {
+    if runs && !node::standing(&config).is_ok_and(|standing| standing.problem(&config.data_dir).is_some()) {
         return service.tell("unchanged", "the node runs already");
     }
     wait_for_turn(service, || Ok(!runs))?;

@@ -54,10 +54,10 @@ pub(super) fn of_node(config: &Config, handle: &NodeHandle, bound: std::net::Soc
         let remedy = format!("if other nodes have moved too, tell each where one of the others is now: {advice}");
         (*known != present).then(|| Finding::error("address", message, remedy))
     });
-    let copied = standing::standing(config).ok().filter(Standing::is_clone).and_then(|it| it.problem(&config.data_dir));
-    let copied =
-        copied.map(|(problem, remedy)| Finding::error("host", format!("it would not start again: {problem}"), remedy));
-    [copied, missing_address(config), moved, forgetful, closed_api(config, &state), local_backups(&state, handle)]
+    let misplaced = standing::standing(config).ok().and_then(|it| it.problem(&config.data_dir));
+    let misplaced = misplaced
+        .map(|(problem, remedy)| Finding::error("host", format!("it would not start again: {problem}"), remedy));
+    [misplaced, missing_address(config), moved, forgetful, closed_api(config, &state), local_backups(&state, handle)]
         .into_iter()
         .flatten()
         .collect()

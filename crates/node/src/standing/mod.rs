@@ -20,6 +20,8 @@ use crate::error::NodeError;
 use crate::handle::NodeHandle;
 
 const FILE: &str = "host.json";
+/// In the data directory. A system that is rebuilt from an early image has a record that knows nothing of the use.
+const USED_MARK: &str = "used";
 const RETRY_AFTER: std::time::Duration = std::time::Duration::from_secs(10);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,14 +63,18 @@ pub enum Standing {
     Removed(HostRecord),
 }
 
-/// `found` is the node in the data directory, and `invited` the cluster of the configured token.
-fn judge(
-    record: HostRecord,
-    found: Option<(ClusterId, NodeId, (u64, u64))>,
-    invited: Option<ClusterId>,
-    machine: &Machine,
-) -> Standing {
-    let Some((cluster, node, generation)) = found else {
+/// The node in the data directory.
+#[derive(Clone, Copy, Debug)]
+struct Found {
+    cluster: ClusterId,
+    node: NodeId,
+    generation: (u64, u64),
+    is_marked_used: bool,
+}
+
+/// `invited` is the cluster of the configured token.
+fn judge(record: HostRecord, found: Option<Found>, invited: Option<ClusterId>, machine: &Machine) -> Standing {
+    let Some(Found { cluster, node, generation, is_marked_used }) = found else {
         return match record.is_used && invited.is_none() {
             true if machine.differs_from(&record.machine) => Standing::EmptyClone(record),
             true => Standing::Lost(record),
@@ -79,6 +85,8 @@ fn judge(
     match (is_same_cluster && node.0 == record.node, record.is_used) {
         (false, true) if !is_same_cluster && invited != Some(cluster) => Standing::Replaced(record),
         (false, _) => Standing::Sound,
+        (true, false) if is_marked_used => Standing::Sound,
+        (true, false) if machine.differs_from(&record.machine) && generation > record.generation => Standing::Sound,
         (true, false) if machine.differs_from(&record.machine) => Standing::UnusedClone,
         (true, false) => Standing::Unused,
         (true, true) if machine.differs_from(&record.machine) => Standing::Clone(record),
@@ -94,7 +102,9 @@ pub fn standing(config: &Config) -> Result<Standing, NodeError> {
     let Some(record) = config.state_dir.as_deref().map(load).transpose()?.flatten() else { return Ok(Standing::Sound) };
     // The start says what is wrong with a damaged data directory.
     let Ok(found) = load_record(&config.data_dir) else { return Ok(Standing::Sound) };
-    let found = found.map(|found| (found.cluster, found.node, found.generation()));
+    let is_marked_used = config.data_dir.join(USED_MARK).exists();
+    let found =
+        found.map(|it| Found { cluster: it.cluster, node: it.node, generation: it.generation(), is_marked_used });
     Ok(judge(record, found, config.join.as_ref().map(|token| token.cluster), &Machine::this()))
 }
 
@@ -197,12 +207,16 @@ fn is_used(state: &Metadata) -> bool {
         || !state.tokens.is_empty()
         || state.backups.schedule.is_some()
         || state.tiers.store.is_some()
+        || !(state.cluster_settings.is_empty() && state.broker_settings.is_empty() && state.group_settings.is_empty())
+        || state.sso.is_some()
+        || state.version_hold.is_some()
         || state.in_use().is_some()
 }
 
 /// Keeps the record current while the node runs.
 pub(crate) async fn keep_record(
     state_dir: PathBuf,
+    data_dir: PathBuf,
     mut handle: NodeHandle,
     told_name: String,
     generation: (u64, u64),
@@ -230,8 +244,15 @@ pub(crate) async fn keep_record(
         let Ok(record) = handle.metadata.wait_for(is_news).await.map(|state| describe(&state)) else {
             return std::future::pending().await;
         };
-        let (dir, copy) = (state_dir.clone(), record.clone());
-        match tokio::task::spawn_blocking(move || save(&dir, &copy)).await? {
+        let (dir, mark, copy) = (state_dir.clone(), data_dir.join(USED_MARK), record.clone());
+        let write = move || {
+            save(&dir, &copy)?;
+            match copy.is_used {
+                true => std::fs::write(&mark, "").map_err(NodeError::file("write", &mark)),
+                false => Ok(()),
+            }
+        };
+        match tokio::task::spawn_blocking(write).await? {
             Ok(()) => written = Some(record),
             Err(error) => {
                 if !std::mem::replace(&mut has_warned, true) {
@@ -271,25 +292,30 @@ mod tests {
     #[test]
     fn only_the_node_of_the_record_starts_without_asking() {
         let [ours, other] = [1, 2].map(|byte| ClusterId([byte; 16]));
-        let same = Some((ours, NodeId(2), (0, 5)));
+        let node =
+            |cluster, id, generation| Some(Found { cluster, node: NodeId(id), generation, is_marked_used: false });
+        let same = node(ours, 2, (0, 5));
         for (is_used, found, invited, host, expected) in [
             (true, same, None, "a", "Sound"),
             (true, same, None, "b", "Clone"),
             (true, same, Some(ours), "b", "Clone"),
             (true, None, None, "a", "Lost"),
             (true, None, None, "b", "EmptyClone"),
-            (true, Some((ours, NodeId(2), (0, 4))), None, "a", "Outdated"),
-            (true, Some((ours, NodeId(2), (1, 4))), None, "a", "Sound"),
+            (true, node(ours, 2, (0, 4)), None, "a", "Outdated"),
+            (true, node(ours, 2, (1, 4)), None, "a", "Sound"),
             (true, None, Some(ours), "a", "Sound"),
-            (true, Some((other, NodeId(1), (0, 5))), None, "a", "Replaced"),
-            (true, Some((other, NodeId(4), (0, 5))), Some(other), "a", "Sound"),
+            (true, node(other, 1, (0, 5)), None, "a", "Replaced"),
+            (true, node(other, 4, (0, 5)), Some(other), "a", "Sound"),
             // Another member's data directory was moved here.
-            (true, Some((ours, NodeId(3), (0, 5))), None, "a", "Sound"),
+            (true, node(ours, 3, (0, 5)), None, "a", "Sound"),
             (false, same, None, "a", "Unused"),
             (false, same, None, "b", "UnusedClone"),
+            // The system was rebuilt from an image of its first day.
+            (false, same.map(|found| Found { is_marked_used: true, ..found }), None, "b", "Sound"),
+            (false, node(ours, 2, (0, 6)), None, "b", "Sound"),
             (false, None, None, "a", "Sound"),
             // A host that was made from an image has got a member's disk.
-            (false, Some((other, NodeId(3), (0, 5))), None, "b", "Sound"),
+            (false, node(other, 3, (0, 5)), None, "b", "Sound"),
         ] {
             let (cluster, name) = (ours.to_string(), "node2".to_owned());
             let record = HostRecord {

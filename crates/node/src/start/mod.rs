@@ -383,7 +383,13 @@ impl Parts {
             tasks::start(
                 &tree,
                 "record/host",
-                crate::standing::keep_record(dir, handle.clone(), config.name.clone(), generation),
+                crate::standing::keep_record(
+                    dir,
+                    config.data_dir.clone(),
+                    handle.clone(),
+                    config.name.clone(),
+                    generation,
+                ),
             )?;
         }
         let http = crate::apps::HttpEntrance::new(

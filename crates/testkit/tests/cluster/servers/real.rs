@@ -220,7 +220,7 @@ fn all_connections_share_trust_proxy_and_errors() -> anyhow::Result<()> {
         direct.says("muster doctor | grep -c 'cannot reach: server.test.*unknown authority'", "7")?;
         // The host's authorities change while the node runs.
         shell.run("cat web.pem broker.pem >trusted.pem")?;
-        direct.run("! muster doctor | grep 'cannot reach'")?;
+        direct.soon_says("! muster doctor | grep 'cannot reach'", "")?;
         all_succeed(&direct)?;
         links_take_classic_certificates_on_request(&direct)?;
         node.stop()?;
