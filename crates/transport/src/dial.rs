@@ -148,6 +148,15 @@ fn is_wrong_key(error: &ConnectingError) -> bool {
         if error.code == TransportErrorCode::crypto(48))
 }
 
+/// Whether any node answers at these addresses. It is asked for a key that iroh has looked for nowhere else.
+async fn is_answered(shared: &Shared, direct: &[String], patience: Patience) -> bool {
+    let mut secret = [0; 32];
+    secret[..8].copy_from_slice(&base::hash64(&Vec::from_iter(direct.concat().bytes().map(u64::from))).to_le_bytes());
+    let nobody = EndpointId(*iroh::SecretKey::from_bytes(&secret).public().as_bytes());
+    let Ok(addr) = endpoint_addr(nobody, direct, None) else { return false };
+    matches!(shared.connect(addr, patience).await, Err(DialError::Stranger))
+}
+
 impl Shared {
     pub async fn connect(&self, addr: EndpointAddr, patience: Patience) -> Result<Connection, DialError> {
         let endpoint = self.endpoint.current().ok_or(DialError::OwnAddressGone(self.listen.ip()))?;
@@ -307,13 +316,13 @@ async fn call(shared: &Arc<Shared>, peer: &Peer, attempt: u32, patience: Patienc
     let address = place_to_try(attempt, peer.address(), &shared.hints);
     let addr = endpoint_addr(peer.endpoint, &address.direct, address.relay_url.as_deref())?;
     let began = Instant::now();
-    let conn = shared.connect(addr, patience).await.map_err(|error| match error {
+    let conn = match shared.connect(addr, patience).await {
         // Each member is looked for at each hint, and iroh tries the addresses of earlier attempts too.
-        DialError::Stranger if attempt >= FIRST_HINT_AT && !shared.hints.is_empty() && !peer.has_stranger() => {
-            DialError::Timeout(duration(patience.handshake))
+        Err(DialError::Stranger) if !is_answered(shared, &peer.address().direct, patience).await => {
+            Err(DialError::Timeout(duration(patience.handshake)))
         }
-        error => error,
-    })?;
+        outcome => outcome,
+    }?;
     match say_hello(&conn, &local.hello(), HELLO_FRAME_BYTES_MAX, duration(patience.answer)).await {
         Ok((HelloAck::Welcome { node, incarnation, home }, offer)) if node == peer.node => {
             let process = Process { incarnation, home };

@@ -322,10 +322,6 @@ impl Peer {
         self.attempted.notify_waiters();
     }
 
-    pub fn has_stranger(&self) -> bool {
-        self.link.lock().has_stranger
-    }
-
     fn drop_stale(&self) {
         for channel in [Channel::Control, Channel::Bulk] {
             let dropped = self.lanes(channel).drop_stale();

@@ -147,7 +147,12 @@ impl Config {
             listen: self.peer_listen,
             tcp: self.peer_tcp,
             relay: self.relay.clone(),
-            hints: self.peers.iter().flat_map(|peer| peer.addresses.clone()).collect(),
+            hints: self
+                .peers
+                .iter()
+                .flat_map(|peer| peer.addresses.clone())
+                .filter(|at| *at != self.peer_listen)
+                .collect(),
         }
     }
 

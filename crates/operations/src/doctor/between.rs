@@ -130,8 +130,8 @@ fn peers(to: &Node, nodes: &[Node]) -> Option<Finding> {
 fn remedy_for_unreached(to: &Node, nodes: &[Node], address: &str) -> String {
     if nodes.iter().filter_map(|from| link(from, to)).any(|link| link.has_stranger == Some(true)) {
         return format!(
-            "another node has its address {address}, or an earlier one. Only if the doctor on its host says that its data is lost, \
-             run `muster node remove {}`, and let that host join again; otherwise start it, or correct one of the addresses",
+            "another node has its address {address}. Only if the doctor on its host says that its data is lost, \
+             run `muster node remove {}`, and let that host join again; otherwise correct one of the addresses",
             name(to)
         );
     }

@@ -75,9 +75,14 @@ fn the_doctor_helps_nodes_that_have_all_moved() -> anyhow::Result<()> {
         )?;
         shell.soon_says("at c kv get a; at a status", TOLERANT)?;
 
-        // Somebody else gets the address of a member that is down.
-        shell
-            .run(r#"stop c; address c; host stranger 10.0.0.23/24 "peer_listen = '10.0.0.23:7401'"; start stranger"#)?;
+        // A member that is down is also looked for where another one answers.
+        shell.run("stop c; : >a.log")?;
+        shell.soon_says("cat a.log", "an incoming connection failed in its handshake")?;
+        shell.soon_says("! at a doctor", "if it runs, let UDP to and from 10.0.0.23:7401")?;
+        shell.run("! grep 'with another key' b.log | grep 10.0.0.23:7401")?;
+
+        // Somebody else gets its address.
+        shell.run(r#"address c; host stranger 10.0.0.23/24 "peer_listen = '10.0.0.23:7401'"; start stranger"#)?;
         shell.soon_says("! at a doctor", "another node has its address 10.0.0.23:7401")
     })
 }
