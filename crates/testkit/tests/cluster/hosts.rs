@@ -76,7 +76,7 @@ fn the_doctor_helps_nodes_that_have_all_moved() -> anyhow::Result<()> {
         shell.soon_says("at c kv get a; at a status", TOLERANT)?;
 
         // A member that is down is also looked for where another one answers.
-        shell.run("stop c; : >a.log")?;
+        shell.run("stop c; : >a.log; : >b.log")?;
         shell.soon_says("cat a.log", "an incoming connection failed in its handshake")?;
         shell.soon_says("! at a doctor", "if it runs, let UDP to and from 10.0.0.23:7401")?;
         shell.run("! grep 'with another key' b.log | grep 10.0.0.23:7401")?;
