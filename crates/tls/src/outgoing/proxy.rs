@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use hyper_util::client::proxy::matcher::Matcher;
 use url::Url;
 
-const LOOPBACK: &str = "localhost,127.0.0.0/8,::1";
+const LOOPBACK: &str = "127.0.0.0/8,::1";
 
 static CONFIGURED: OnceLock<Proxies> = OnceLock::new();
 
@@ -67,7 +67,9 @@ impl Proxies {
         };
         let exceptions = format!("{LOOPBACK},{}", Vec::from_iter(self.exceptions.split(',').map(bare)).join(","));
         let matcher = Matcher::builder().all("http://proxy").no(exceptions).build_lossy();
-        self.exceptions.split(',').any(|entry| entry.trim() == "*")
+        // In the list, that name would cover its subdomains, which not every host resolves.
+        host.eq_ignore_ascii_case("localhost")
+            || self.exceptions.split(',').any(|entry| entry.trim() == "*")
             || format!("http://{host}/").parse().is_ok_and(|target| matcher.intercept(&target).is_none())
     }
 }
@@ -93,6 +95,7 @@ mod tests {
             (setting.as_ref(), "https://a.inside.test", None),
             (setting.as_ref(), "https://10.1.2.3:9000", None),
             (setting.as_ref(), "https://direct.test:5000", None),
+            (setting.as_ref(), "http://s3.localhost", Some("setting")),
             (setting.as_ref(), "https://localhost:5000", None),
             (setting.as_ref(), "https://127.0.0.2", None),
             (setting.as_ref(), "https://[::1]", None),

@@ -84,7 +84,7 @@ fn a_lost_volume_is_named_and_its_backups_are_kept() {
         host.stop()?;
         shell.run(&format!("find {}/journal -name 'wal-*' -delete", host.data_dir.display()))?;
         let said = host.start_again(&Start::Up)?.text();
-        ensure!(said.contains("wal-") && said.contains("no other node has the volumes"), "{said}");
+        ensure!(said.contains("wal-") && said.contains("no other node has the local volumes"), "{said}");
         shell.says(&format!("muster node remove {}", host.name), "volume data is lost")?;
         shell.soon_says("muster status", "volume data is lost")?;
         shell.says("muster backup create $S --keep 1", "but incomplete")?;
